@@ -6,7 +6,7 @@ extension DataGroup {
     func notePace(of request: GroupRequest, from began: UInt64, to ended: UInt64) {
         if let pauseFactor = request.pauseFactorInBackground {
             backgroundPace.noteStep(from: began, to: ended, pauseFactor: pauseFactor)
-        } else if request.operation != .closeVersion {
+        } else if request.operation.isClients {
             backgroundPace.noteClient(at: began)
         }
     }
@@ -36,6 +36,16 @@ extension GroupRequest {
         case .buildIndex: 8
         case .insert, .adopt: documents.count > 1 && body["background"]?.asBool == true ? 40 : nil
         default: nil
+        }
+    }
+}
+
+extension GroupOperation {
+    /// Whether clients ask for it. The rest comes from work in the background, which is not to wait for itself.
+    fileprivate var isClients: Bool {
+        switch self {
+        case .insert, .update, .delete, .findAndModify, .find, .getMore, .count, .distinct, .aggregate: true
+        default: false
         }
     }
 }
