@@ -116,7 +116,7 @@ extension Engine {
         noteReads(of: Self.keysPerSearch, in: view)
         let (children, tombstones) = try sources(in: view, lower, upper, options) { _ in true }
         // Mostly none is left, and no entry has to be looked up in them.
-        let covering = RangeTombstones(tombstones.filter { $0.overlaps(lower: lower, upper: upper) })
+        let covering = RangeTombstones(tombstones)
         return EngineIterator(
             engine: self, view: view, children: children, tombstones: covering, lower: lower, upper: upper, version: at)
     }
@@ -131,13 +131,13 @@ extension Engine {
         for memtable in [view.active] + view.frozen.map(\.memtable) {
             // What comes from now on is newer than any version that is walked over.
             if memtable.entryCount > 0 { children.append(memtable.makeIterator()) }
-            tombstones += memtable.rangeTombstones.tombstones
+            tombstones += memtable.rangeTombstones.tombstones(overlapping: lower, upper)
         }
         for (number, level) in view.tables.levels.enumerated() where !level.isEmpty {
             var tables: [Table] = []
             for table in level where table.range.overlaps(lower: lower, upper: upper) && isWanted(table.description) {
                 if table.description.rangeTombstones > 0 {
-                    tombstones += try table.reader(options.mode).tombstones.tombstones
+                    tombstones += try table.reader(options.mode).tombstones.tombstones(overlapping: lower, upper)
                 }
                 if try table.mayHaveEntries(lower, upper, options.mode) { tables.append(table) }
             }

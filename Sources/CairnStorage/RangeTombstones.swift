@@ -3,19 +3,13 @@ struct RangeTombstone: Hashable, Sendable {
     var from: [UInt8]
     var to: [UInt8]
     var version: UInt64
-
-    /// Whether it covers anything of `lower ..< upper`; nil is no bound.
-    func overlaps(lower: [UInt8]?, upper: [UInt8]?) -> Bool {
-        if let upper, !isOrderedBefore(from, upper) { return false }
-        if let lower, !isOrderedBefore(lower, to) { return false }
-        return true
-    }
 }
 
 /// Range deletions cut into disjoint pieces in key order, each with the versions that cover it.
 ///
 /// A version covers what is older than itself, not what was written at it: a batch resolves its own order when it is
-/// applied. Lookups are a binary search; building is O(n · overlaps), and there are few.
+/// applied. Lookups are a binary search; building is O(n · overlaps). There is one for each collection that
+/// was dropped lately, so possibly thousands: nothing that a request does may look at all of them.
 struct RangeTombstones: Sendable {
     struct Fragment: Hashable, Sendable {
         var from: [UInt8]
@@ -52,20 +46,43 @@ struct RangeTombstones: Sendable {
         }
     }
 
+    /// Adds a deletion that overlaps no other one, which takes no cutting.
+    ///
+    /// - Returns: whether it is such a one.
+    mutating func insertDisjoint(_ tombstone: RangeTombstone) -> Bool {
+        let places = places(overlapping: tombstone.from, tombstone.to)
+        guard places.isEmpty, isOrderedBefore(tombstone.from, tombstone.to) else { return false }
+        fragments.insert(
+            Fragment(from: tombstone.from, to: tombstone.to, versions: [tombstone.version]), at: places.lowerBound)
+        return true
+    }
+
     var isEmpty: Bool { fragments.isEmpty }
 
     /// About what it takes of memory. O(fragments).
     var byteCount: Int { fragments.reduce(0) { $0 + $1.from.count + $1.to.count + 8 * $1.versions.count + 120 } }
 
     /// One tombstone for each version of each fragment.
-    var tombstones: [RangeTombstone] {
-        fragments.flatMap { fragment in
+    var tombstones: [RangeTombstone] { tombstones(at: fragments.indices) }
+
+    /// Those of ``tombstones`` that cover anything of `lower ..< upper`; nil is no bound.
+    func tombstones(overlapping lower: [UInt8]?, _ upper: [UInt8]?) -> [RangeTombstone] {
+        fragments.isEmpty ? [] : tombstones(at: places(overlapping: lower, upper))
+    }
+
+    private func tombstones(at places: Range<Int>) -> [RangeTombstone] {
+        fragments[places].flatMap { fragment in
             fragment.versions.map { RangeTombstone(from: fragment.from, to: fragment.to, version: $0) }
         }
     }
 
-    /// The place of the fragment that holds `key`.
-    private func fragmentIndex(over key: BorrowedBytes) -> Int? {
+    private func places(overlapping lower: [UInt8]?, _ upper: [UInt8]?) -> Range<Int> {
+        let first = lower?.withBorrowedBytes { firstPlace(endingAfter: $0) } ?? 0
+        let end = upper.flatMap { upper in fragments[first...].firstIndex { !isOrderedBefore($0.from, upper) } }
+        return first..<(end ?? fragments.count)
+    }
+
+    private func firstPlace(endingAfter key: BorrowedBytes) -> Int {
         var low = 0
         var high = fragments.count
         while low < high {
@@ -76,6 +93,12 @@ struct RangeTombstones: Sendable {
                 high = middle
             }
         }
+        return low
+    }
+
+    /// The place of the fragment that holds `key`.
+    private func fragmentIndex(over key: BorrowedBytes) -> Int? {
+        let low = firstPlace(endingAfter: key)
         guard low < fragments.count, fragments[low].from.withBorrowedBytes({ $0.compare(key) <= 0 }) else { return nil }
         return low
     }

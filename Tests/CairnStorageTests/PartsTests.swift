@@ -341,15 +341,35 @@ import Testing
 @Suite struct RangeTombstonesTests {
     @Test func aDeletionIsWithinBoundsWhenItCoversAKeyOfThem() {
         let deletion = RangeTombstone(from: [10], to: [20], version: 1)
+        func overlaps(lower: [UInt8]?, upper: [UInt8]?) -> Bool {
+            RangeTombstones([deletion]).tombstones(overlapping: lower, upper) == [deletion]
+        }
         for lower in 0..<25 as Range<UInt8> {
             for upper in (lower + 1)..<30 {
                 let coversAny = (lower..<upper).contains { (10..<20).contains($0) }
-                #expect(deletion.overlaps(lower: [lower], upper: [upper]) == coversAny, "\(lower)..<\(upper)")
+                #expect(overlaps(lower: [lower], upper: [upper]) == coversAny, "\(lower)..<\(upper)")
             }
-            #expect(deletion.overlaps(lower: [lower], upper: nil) == (lower < 20))
-            #expect(deletion.overlaps(lower: nil, upper: [lower]) == (lower > 10))
+            #expect(overlaps(lower: [lower], upper: nil) == (lower < 20))
+            #expect(overlaps(lower: nil, upper: [lower]) == (lower > 10))
         }
-        #expect(deletion.overlaps(lower: nil, upper: nil))
+        #expect(overlaps(lower: nil, upper: nil))
+    }
+
+    @Test(arguments: 1...20)
+    func F05_deletionsAddedOneByOneAreWhatTheyAreTogether(seed: UInt64) {
+        var random = SeededGenerator(seed: seed)
+        var all: [RangeTombstone] = []
+        var pieces = RangeTombstones.empty
+        for version in 1...60 as ClosedRange<UInt64> {
+            let from = UInt8.random(in: 0..<200, using: &random)
+            let new = RangeTombstone(from: [from], to: [from + .random(in: 1...6, using: &random)], version: version)
+            let met = all.filter { $0.from[0] < new.to[0] && new.from[0] < $0.to[0] }
+            #expect(Set(pieces.tombstones(overlapping: new.from, new.to)) == Set(met))
+            let isAdded = pieces.insertDisjoint(new)
+            #expect(isAdded == met.isEmpty)
+            if isAdded { all.append(new) }
+            #expect(pieces.fragments == RangeTombstones(all).fragments)
+        }
     }
 
     @Test(arguments: 1...20)

@@ -40,7 +40,7 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
             precondition(!isFrozen.load(ordering: .relaxed), "insert into a frozen memtable")
             ranges.append(tombstone)
             rangeBytes += tombstone.from.count + tombstone.to.count + 64
-            fragments = nil
+            if fragments?.insertDisjoint(tombstone) == false { fragments = nil }
             hasRanges.store(true, ordering: .releasing)
         }
     }
