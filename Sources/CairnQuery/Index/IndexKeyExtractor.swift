@@ -204,14 +204,18 @@ public struct IndexKeyExtractor: Sendable {
         case none
         /// One key, the values at the paths as the document has them.
         case plain([Field])
-        /// Keys for which an array was spread out, when `isMultikey`, or a wildcard followed.
+        /// Keys for which an array was spread out, when `isMultikey`, or a wildcard followed. They may repeat: who
+        /// sorts them anyway finds that out for less.
         case spread([[Value]], isMultikey: Bool)
 
+        /// Each one once.
         public var keys: [[Value]] {
             switch self {
-            case .none: []
-            case .plain(let fields): [fields.map(\.value)]
-            case .spread(let keys, _): keys
+            case .none: return []
+            case .plain(let fields): return [fields.map(\.value)]
+            case .spread(let keys, _):
+                var seen: Set<[Value]> = []
+                return keys.filter { seen.insert($0).inserted }
             }
         }
 
@@ -274,8 +278,6 @@ private struct ArraySpread {
 
     mutating func run(_ document: Document) throws(QueryError) {
         try step(paths.map { _ in .open(.document(document), 0) })
-        var seen: Set<[Value]> = []
-        keys = keys.filter { seen.insert($0).inserted }
     }
 
     private mutating func step(_ slots: [Slot]) throws(QueryError) {
