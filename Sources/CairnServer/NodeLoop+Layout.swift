@@ -100,6 +100,8 @@ extension NodeLoop {
         }
         guard let replica = groups.removeValue(forKey: group) else { return }
         groupsInOrder.removeAll { $0 === replica }
+        // Closing the tablet would write what it has in memory while the loop waits.
+        replica.advanceDurability()
         retired.append(replica)
         setNeedsFlush()
     }

@@ -83,6 +83,24 @@ struct SnapshotClusterTests {
         #expect(leader.status(of: group)!.logBytes < 16_000)
     }
 
+    @Test("F12: a snapshot waits for a flush in the background, but not for ever", arguments: [true, false])
+    func F12_waitsForTheFlush(isFlushed: Bool) throws {
+        let cluster = try laggingCluster(seed: 9)
+        let group = cluster.groups[0]
+        let follower = try #require(lagging(cluster).tablets[group])
+        let tablet = try #require(cluster.leader(of: group)?.tablets[group] as? TestTablet)
+        tablet.unflushedBytes = 32 << 20
+        tablet.persistsEvery = 0
+        try cluster.load(milliseconds: 30)
+        let requests = tablet.durabilityRequests
+        cluster.heal()
+        try cluster.run(milliseconds: 2_000)
+        #expect(follower.installs == 0 && tablet.durabilityRequests > requests)
+        if isFlushed { try tablet.persist() }
+        try cluster.run(milliseconds: isFlushed ? 2_000 : 12_000)
+        #expect(follower.installs == 1)
+    }
+
     @Test("A42: killed or cut off at any chunk, either side, a snapshot is whole or nothing", arguments: 0..<12)
     func A42_interruptedAtEachChunk(chunk: Int) throws {
         let cluster = try laggingCluster(seed: 42 + UInt64(chunk))

@@ -82,6 +82,7 @@ extension GroupHost {
         replica.unapplied = Array(entries.suffix(left))
         statistics.entriesApplied += UInt64(entries.count - left)
         if left < entries.count { replica.core.applied(to: applied) }
+        replica.log.applied(through: applied)
         if let failure {
             replica.nextApplyAttempt = now + options.spaceReadingNanoseconds
             onGroupFailure?(failure)

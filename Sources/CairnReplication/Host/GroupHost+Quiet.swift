@@ -57,7 +57,7 @@ extension GroupHost {
     func updateActivity(of replica: Replica) {
         let isActive =
             replica.failure == nil
-            && (!replica.core.isQuiet || !replica.senders.isEmpty || !replica.failedSnapshots.isEmpty
+            && (!replica.core.isQuiet || replica.owesSnapshot
                 || replica.receiver != nil)
         switch (isActive, replica.activePosition) {
         case (true, nil):
@@ -91,7 +91,7 @@ extension GroupHost {
     /// Whether a leader has something to do that needs its followers' answers, so that the group must not fall silent.
     func needsFollowers(_ replica: Replica) -> Bool {
         if isShuttingDown || isLogStalled || space.state != .ample { return true }
-        if !replica.senders.isEmpty || !replica.failedSnapshots.isEmpty { return true }
+        if replica.owesSnapshot { return true }
         if replica.mayBeMisplaced, replica.wantedVoters != nil { return true }
         guard let preferred = replica.preferredLeader, preferred != node, !absentPeers.contains(preferred) else {
             return false

@@ -20,6 +20,12 @@ extension GroupHost {
         index[group]?.stateMachine.appliedIndex
     }
 
+    /// Whether a follower that answers, and gets no snapshot, still lacks that entry of a group that is led here.
+    public func isUnderWay(_ entry: LogIndex, in group: GroupID) -> Bool {
+        guard let replica = index[group] else { return false }
+        return replica.core.status.peers.contains { $0.isActive && $0.match < entry && replica.refills[$0.node] == nil }
+    }
+
     /// How the replica stands, also one that was refused or stopped; nil for a group that was never added.
     ///
     /// - Complexity: O(voters), with allocations; not for each request.

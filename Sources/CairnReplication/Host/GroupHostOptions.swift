@@ -36,7 +36,7 @@ public struct GroupHostOptions: Hashable, Sendable {
     public var snapshotChunkBytes = 256 << 10
     /// Snapshot bytes that may be on the way without an acknowledgement.
     public var snapshotWindowBytes: UInt64 = 2 << 20
-    /// Snapshot bytes a second that this host sends, over all its groups: a quarter of it where no processor is to
+    /// Snapshot bytes a second that this host sends, over all its groups: an eighth of it where no processor is to
     /// spare (``GroupHost/hasIdleProcessors``), and four times as much when the log cannot be held back for much
     /// longer.
     public var snapshotBytesPerSecond: UInt64 = 64 << 20

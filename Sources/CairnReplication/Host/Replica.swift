@@ -41,10 +41,14 @@ final class Replica {
     var confirmedReads: [(index: LogIndex, reads: [PendingRead])] = []
 
     var senders: [SnapshotSender] = []
+    /// Snapshots that wait for the tablet's flush.
+    var comingSnapshots: [ComingSnapshot] = []
     /// Followers that were sent a snapshot and have not caught up since, and the bytes that it had.
     var refills: [NodeID: UInt64] = [:]
     /// Snapshots that failed and are reported to the core later, so that a broken receiver is not tried without a pause.
     var failedSnapshots: [(peer: NodeID, reportAt: UInt64)] = []
+    /// Whether the core waits for the end of a snapshot that it has asked for.
+    var owesSnapshot: Bool { !senders.isEmpty || !comingSnapshots.isEmpty || !failedSnapshots.isEmpty }
     var receiver: SnapshotReceiver?
     /// How the last incoming transfer ended, for a sender that did not hear it.
     var lastReceived: (transfer: SnapshotTransfer, outcome: SnapshotMessage.Outcome)?

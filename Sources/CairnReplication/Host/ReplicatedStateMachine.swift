@@ -49,6 +49,9 @@ public protocol ReplicatedStateMachine: AnyObject {
     /// that the copy holds, which must be ``appliedIndex``.
     func checkpoint(into directory: String) throws -> LogIndex
 
+    /// Bytes that a checkpoint would have to write first; ``advanceDurability()`` has that done in the background.
+    var unflushedBytes: Int { get }
+
     /// Replaces the whole tablet by a copy that another replica's ``checkpoint(into:)`` made.
     ///
     /// The directory is complete and synced. The switch must be atomic: after a power cut at any moment the tablet is the old
@@ -62,6 +65,7 @@ public protocol ReplicatedStateMachine: AnyObject {
 extension ReplicatedStateMachine {
     /// A tablet that flushes by itself soon enough needs no reminder.
     public func advanceDurability() {}
+    public var unflushedBytes: Int { 0 }
 
     /// A tablet that cannot tell never is.
     public var damage: String? { nil }

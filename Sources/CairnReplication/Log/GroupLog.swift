@@ -35,6 +35,10 @@ public final class GroupLog: RaftLogStorage {
     /// The entries up to `lastIndex` without gaps, as many as fit.
     private var cache: Deque<Entry> = []
     private var cacheBytes = 0
+    /// Entries above this are about to be asked for; nil while nobody has said how far they are applied.
+    private var appliedIndex: LogIndex?
+    /// How many times its size the cache may have for their sake: room for two of the largest documents.
+    private static let unappliedFactor = 10
 
     init(log: SharedLog, group: GroupID, records: GroupRecords, cacheBytesMax: Int) {
         self.log = log
@@ -139,6 +143,13 @@ public final class GroupLog: RaftLogStorage {
         evict()
     }
 
+    /// Entries up to `index` are applied. Later ones stay in memory for a while although they do not fit, or the loop
+    /// would read each large entry back from the disk as soon as it is written.
+    func applied(through index: LogIndex) {
+        appliedIndex = index
+        evict()
+    }
+
     /// Forgets the entries up to `index`; the disk space follows when whole segments are free.
     ///
     /// - Precondition: What they say survives a power cut elsewhere.
@@ -200,6 +211,9 @@ public final class GroupLog: RaftLogStorage {
     /// Gives up the oldest entries in memory, as far as the disk has them, until the rest fits.
     private func evict() {
         while cacheBytes > cacheBytesMax, let oldest = cache.first, oldest.index <= persistedIndex {
+            if let appliedIndex, oldest.index > appliedIndex, cacheBytes / Self.unappliedFactor < cacheBytesMax {
+                return
+            }
             cacheBytes -= oldest.chargedBytes
             cache.removeFirst()
         }

@@ -39,6 +39,7 @@ extension GroupHost {
         snapshotBudget = min(
             snapshotBudget + UInt64(Double(speed) * seconds), max(speed / 10, UInt64(options.snapshotChunkBytes)))
         for replica in active where replica.failure == nil {
+            if !replica.comingSnapshots.isEmpty { beginFlushedSnapshots(of: replica) }
             if !replica.senders.isEmpty { tickSenders(of: replica) }
             if !replica.failedSnapshots.isEmpty { reportFailedSnapshots(of: replica) }
             if let receiver = replica.receiver {
@@ -62,7 +63,7 @@ extension GroupHost {
         }
         // A snapshot that comes too late is followed by the next one, which costs more than any haste.
         if isUrgent { return options.snapshotBytesPerSecond * 4 }
-        return hasIdleProcessors ? options.snapshotBytesPerSecond : options.snapshotBytesPerSecond / 4
+        return hasIdleProcessors ? options.snapshotBytesPerSecond : options.snapshotBytesPerSecond / 8
     }
 
     func endSnapshots(of replica: Replica) {
@@ -73,10 +74,18 @@ extension GroupHost {
 
     // MARK: Sending
 
-    func beginSnapshot(to peer: NodeID, of replica: Replica) {
+    func beginSnapshot(to peer: NodeID, of replica: Replica, afterFlushes flushes: Int = 0) {
         guard !replica.senders.contains(where: { $0.peer == peer }),
+            !replica.comingSnapshots.contains(where: { $0.peer == peer }),
             !replica.failedSnapshots.contains(where: { $0.peer == peer })
         else { return }
+        let tablet = replica.stateMachine
+        if flushes < ComingSnapshot.flushesMax, tablet.unflushedBytes > ComingSnapshot.unflushedBytesMax {
+            tablet.advanceDurability()
+            let until = now + ComingSnapshot.patienceNanoseconds
+            return replica.comingSnapshots.append(
+                ComingSnapshot(peer: peer, flushes: flushes + 1, index: tablet.appliedIndex, until: until))
+        }
         let parent = groupDirectory(replica.group)
         let transfer = SnapshotTransfer(term: replica.core.term, number: nextTransfer)
         nextTransfer &+= 1
@@ -98,6 +107,14 @@ extension GroupHost {
             onGroupFailure?(
                 ReplicationError(.snapshotIO, group: replica.group, "no snapshot for node \(peer): \(error)"))
             replica.failedSnapshots.append((peer, now + Self.failurePause))
+        }
+    }
+
+    private func beginFlushedSnapshots(of replica: Replica) {
+        for coming in replica.comingSnapshots
+        where replica.stateMachine.durableIndex >= coming.index || now >= coming.until {
+            replica.comingSnapshots.removeAll { $0.peer == coming.peer }
+            beginSnapshot(to: coming.peer, of: replica, afterFlushes: coming.flushes)
         }
     }
 
@@ -150,6 +167,7 @@ extension GroupHost {
             sender.removeFiles()
         }
         replica.senders = []
+        replica.comingSnapshots = []
         replica.refills = [:]
         replica.failedSnapshots = []
     }

@@ -108,6 +108,11 @@ extension DataGroup: ReplicatedStateMachine {
         try TabletDirectory.noteDamage(damage ?? "", in: directory, fileSystem)
     }
 
+    public var unflushedBytes: Int {
+        let statistics = database.engine.statistics
+        return statistics.memtableBytes + statistics.frozenBytes
+    }
+
     public func advanceDurability() {
         database.engine.requestFlush()
     }

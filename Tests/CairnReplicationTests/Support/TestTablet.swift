@@ -47,6 +47,7 @@ final class TestTablet: SimulatedTablet {
     private(set) var durableIndex = LogIndex.zero
     private(set) var role = ReplicaRole.follower(leader: nil)
     private(set) var installs = 0
+    var unflushedBytes = 0
     /// Entries after which an image is written; 0: never by itself.
     var persistsEvery: UInt64 = 0
     var onApply: ((Entry) -> Void)?
