@@ -215,7 +215,7 @@ let package = Package(
             dependencies: [
                 "CairnBSON", "CairnClient", "CairnDatabase", "CairnDefects", "CairnFiles", "CairnQuery",
                 "CairnRaft", "CairnReplication", "CairnServer", "CairnSharding", "CairnStorage",
-                "CairnTestSupport", "CairnWire",
+                "CairnTestSupport", "CairnWire", .product(name: "NIOEmbedded", package: "swift-nio"),
             ],
             swiftSettings: suiteSettings),
     ],

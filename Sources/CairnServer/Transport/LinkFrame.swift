@@ -32,6 +32,18 @@ struct LinkFrame: Sendable {
 
     var kind: LinkFrameKind
     var payload: ByteBuffer
+    /// Of a long Raft frame, in the place of `payload`: its bytes as they were gathered while they came.
+    var gathered: [UInt8]?
+
+    /// The payload as the Raft host takes it.
+    var bytes: ArraySlice<UInt8> { (gathered ?? Array(payload.readableBytesView))[...] }
+
+    /// What stands before the payload of a Raft frame.
+    static func raftHeader(payloadCount: Int) -> ByteBuffer {
+        var header = buffer(kind: .raft, payload: [])
+        header.setInteger(UInt32(payloadCount + 1), at: 0, endianness: .little)
+        return header
+    }
 
     /// - Parameter call: the number that the payload of a request or of its response begins with.
     static func append(

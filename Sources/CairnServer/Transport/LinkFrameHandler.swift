@@ -5,6 +5,9 @@ final class LinkFrameHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 
     private var pending = ByteBuffer()
+    /// What has come of the payload of a long Raft frame, and how many bytes of it are missing.
+    private var gathered: [UInt8] = []
+    private var missing = 0
     private let onFrame: (LinkFrame, any Channel) throws -> Void
     private let onPause: () -> Void
     private let onClose: ((any Error)?) -> Void
@@ -25,12 +28,13 @@ final class LinkFrameHandler: ChannelInboundHandler {
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         var bytes = unwrapInboundIn(data)
-        if pending.readableBytes == 0 {
-            pending = bytes
-        } else {
-            pending.writeBuffer(&bytes)
-        }
         do {
+            if missing > 0, let frame = gather(&bytes) { try onFrame(frame, context.channel) }
+            if pending.readableBytes == 0 {
+                pending = bytes
+            } else {
+                pending.writeBuffer(&bytes)
+            }
             while let frame = try LinkFrame.take(from: &pending) { try onFrame(frame, context.channel) }
             if pending.readableBytes == 0 {
                 pending = ByteBuffer()
@@ -50,7 +54,30 @@ final class LinkFrameHandler: ChannelInboundHandler {
         guard let byteCount = LinkFrame.byteCount(announcedIn: pending), byteCount > pending.capacity,
             pending.readableBytes >= byteCount / Self.shareForRoom
         else { return }
-        pending.reserveCapacity(byteCount)
+        let kind = pending.getInteger(at: pending.readerIndex + LinkFrame.headerByteCount - 1, as: UInt8.self)
+        guard byteCount > LargeMessages.byteCount, kind == LinkFrameKind.raft.rawValue else {
+            return pending.reserveCapacity(byteCount)
+        }
+        // It has to keep its place among the frames, so no other thread can copy it out of the buffer later.
+        var begun = pending
+        pending = ByteBuffer()
+        begun.moveReaderIndex(forwardBy: LinkFrame.headerByteCount)
+        missing = byteCount - LinkFrame.headerByteCount
+        gathered.reserveCapacity(missing)
+        _ = gather(&begun)
+    }
+
+    /// Takes what belongs to the long frame off `bytes`.
+    ///
+    /// - Returns: the frame, once it is whole.
+    private func gather(_ bytes: inout ByteBuffer) -> LinkFrame? {
+        let count = min(missing, bytes.readableBytes)
+        gathered.append(contentsOf: bytes.readableBytesView.prefix(count))
+        bytes.moveReaderIndex(forwardBy: count)
+        missing -= count
+        guard missing == 0 else { return nil }
+        defer { gathered = [] }
+        return LinkFrame(kind: .raft, payload: ByteBuffer(), gathered: gathered)
     }
 
     private static let shareForRoom = 8

@@ -52,6 +52,9 @@ actor PeerConnection {
     /// Long requests that wait for others to leave, and the bytes of those.
     private var large: Deque<(number: UInt64, request: PeerRequest)> = []
     private var largeBytes = 0
+    /// What is left of a long Raft frame, and the frames behind it.
+    private var pieces: Deque<ArraySlice<UInt8>> = []
+    private static let pieceBytes = 512 << 10
     private var lastHeard = NIODeadline.now()
     /// Whether a ping is on its way that nothing has come after.
     private var isPinging = false
@@ -216,6 +219,7 @@ actor PeerConnection {
         let pending = calls
         calls = [:]
         large = []
+        pieces = []
         for call in pending.values { call.answer(.failure(error)) }
     }
 
@@ -273,8 +277,19 @@ actor PeerConnection {
 
     private func write(_ kind: LinkFrameKind, call: UInt64? = nil, _ payload: [UInt8]) -> Bool {
         guard let channel, queuedBytes + payload.count <= Self.queuedBytesMax else { return false }
+        if kind == .raft, payload.count > LargeMessages.byteCount {
+            let isFirst = pieces.isEmpty
+            enqueue(Array(buffer: LinkFrame.raftHeader(payloadCount: payload.count)))
+            enqueue(payload)
+            if isFirst { writePiece(to: channel) }
+            return true
+        }
         var buffer = channel.allocator.buffer(capacity: LinkFrame.headerByteCount + 8 + payload.count)
         LinkFrame.append(kind: kind, call: call, payload: payload, to: &buffer)
+        guard pieces.isEmpty else {
+            enqueue(Array(buffer: buffer))
+            return true
+        }
         let size = buffer.readableBytes
         queuedBytes += size
         let written = eventLoop.makePromise(of: Void.self)
@@ -295,5 +310,27 @@ actor PeerConnection {
             }
         }
         return true
+    }
+
+    private func enqueue(_ bytes: [UInt8]) {
+        pieces.append(bytes[...])
+        queuedBytes += bytes.count
+    }
+
+    /// Gives the socket the next bytes, and more when it has taken them. To copy 16 MiB into new memory at once would
+    /// hold the loop, once for each follower.
+    private func writePiece(to channel: any Channel) {
+        guard channel === self.channel else { return }
+        var buffer = channel.allocator.buffer(capacity: Self.pieceBytes)
+        while buffer.readableBytes < Self.pieceBytes, let next = pieces.popFirst() {
+            let taken = buffer.writeBytes(next.prefix(Self.pieceBytes - buffer.readableBytes))
+            if taken < next.count { pieces.prepend(next.dropFirst(taken)) }
+        }
+        queuedBytes -= buffer.readableBytes
+        guard !pieces.isEmpty else { return channel.writeAndFlush(buffer, promise: nil) }
+        channel.writeAndFlush(buffer).whenSuccess { [self] in
+            // By a timer, so that the loop looks at its sockets in between.
+            eventLoop.scheduleTask(in: .microseconds(20)) { [self] in assumeIsolated { $0.writePiece(to: channel) } }
+        }
     }
 }

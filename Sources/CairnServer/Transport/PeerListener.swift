@@ -97,9 +97,7 @@ private final class IncomingPeer {
         guard !listener.barrier.stopsReceiving(from: caller.node) else { return }
         switch frame.kind {
         case .raft, .bulk:
-            listener.inbox.receive(
-                Array(frame.payload.readableBytesView)[...], from: caller.node, over: caller.purpose,
-                on: channel.eventLoop)
+            listener.inbox.receive(frame.bytes, from: caller.node, over: caller.purpose, on: channel.eventLoop)
         case .request:
             var payload = frame.payload
             guard let number = payload.readInteger(endianness: .little, as: UInt64.self) else {
