@@ -12,8 +12,8 @@ final class LoopClock: RouterClock {
     /// For how long other threads worked for this loop since it last looked for idle processors, in nanoseconds.
     private var taken: UInt64 = 0
     let turns: LoopTurns
-    /// The piece of work that took longest in this turn, if any took long.
-    private var longest: (nanoseconds: UInt64, what: String)?
+    /// The piece of work that took longest in the last turn in which any took long.
+    private var noted: (turn: UInt64, nanoseconds: UInt64, what: String)?
     /// Work that takes longer is named should its turn be long.
     private static let notedNanoseconds: UInt64 = 20_000_000
 
@@ -85,13 +85,12 @@ final class LoopClock: RouterClock {
 
     func note(work took: UInt64, _ what: () -> String) {
         guard took > Self.notedNanoseconds, took > longest?.nanoseconds ?? 0 else { return }
-        longest = (took, what())
+        noted = (turns.number, took, what())
     }
 
-    /// The piece of work that took longest since this was asked last, if any took long.
-    func takeLongest() -> (nanoseconds: UInt64, what: String)? {
-        defer { longest = nil }
-        return longest
+    /// The piece of work that took longest in this turn, if any took long.
+    var longest: (nanoseconds: UInt64, what: String)? {
+        noted.flatMap { $0.turn == turns.number ? ($0.nanoseconds, $0.what) : nil }
     }
 
     func schedule(afterNanoseconds delay: UInt64, _ work: @escaping () -> Void) {

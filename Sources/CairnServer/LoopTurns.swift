@@ -26,7 +26,7 @@ final class LoopTurns {
     private var isObserved = false
     private var isScheduled = false
     /// Counts the turns that have ended.
-    private var number: UInt64 = 0
+    private(set) var number: UInt64 = 0
     /// Told of each turn that held the loop for long: for how long, and how much of that it worked.
     var onLongTurn: (_ held: UInt64, _ worked: UInt64) -> Void = { _, _ in }
     private var processorTime = LoopProcessorTime()
@@ -85,7 +85,7 @@ final class LoopTurns {
     /// - Parameter taskNanoseconds: how long it ran tasks before.
     private func end(taskNanoseconds: UInt64) {
         isObserved = true
-        number &+= 1
+        defer { number &+= 1 }
         let now = LoopClock.monotonicNanoseconds
         let held = max(began == 0 ? 0 : now &- began, taskNanoseconds)
         began = 0

@@ -15,14 +15,12 @@ extension NodeLoop {
     /// - Parameter worked: for how long the loop's thread had the processor. Where it had not, others had it, the disk
     ///   was waited for, or the process was stopped: then nothing was too long, but something stood still.
     private func report(longTurn held: UInt64, worked: UInt64) {
-        let longest = clock.takeLongest()
         var metadata: Logger.Metadata = ["milliseconds": "\(held / 1_000_000)", "worked": "\(worked / 1_000_000)"]
-        if let longest {
+        if let longest = clock.longest {
             metadata["longest"] = "\(longest.nanoseconds / 1_000_000)"
             metadata["work"] = "\(longest.what)"
-        } else {
-            metadata["commands"] = "\(commandsUnderWay)"
         }
+        metadata["commands"] = "\(commandsUnderWay)"
         if worked > Self.longNanoseconds {
             shared.logger.warning("the event loop was held", metadata: metadata)
         } else {
@@ -32,11 +30,13 @@ extension NodeLoop {
 
     private static let longNanoseconds: UInt64 = 100_000_000
 
-    /// Names and collections of what clients wait for, a few of them.
+    /// Names, collections and shapes of what clients have waited for longest. Drivers always wait for a `hello`.
     private var commandsUnderWay: String {
-        connections.values.lazy.compactMap(\.current).prefix(5).map { operation in
+        let operations = connections.values.compactMap(\.current).filter { shared.commands[$0.name]?.isRouted == true }
+        return operations.sorted { $0.startedAt < $1.startedAt }.prefix(3).map { operation in
             let collection = operation.command.first?.value.stringValue
-            return "\(operation.name) \(operation.database)\(collection.map { ".\($0)" } ?? "")"
+            return "\(operation.name) \(operation.database)\(collection.map { ".\($0)" } ?? "") "
+                + RequestShape.text(of: operation.command)
         }.joined(separator: ", ")
     }
 }

@@ -14,12 +14,14 @@ extension DataGroup {
 }
 
 /// A document with its names and without its values.
-enum RequestShape {
+package enum RequestShape {
     private static let depthMax = 4
     private static let fieldsMax = 12
     private static let charactersMax = 300
+    /// What drivers add to every command.
+    private static let envelope: Set<String> = ["lsid", "txnNumber", "$clusterTime", "$db", "$readPreference"]
 
-    static func text(of document: Document) -> String {
+    package static func text(of document: Document) -> String {
         let text = shape(of: document, depth: 0)
         return text.count <= charactersMax ? text : text.prefix(charactersMax) + "…"
     }
@@ -27,7 +29,7 @@ enum RequestShape {
     private static func shape(of document: Document, depth: Int) -> String {
         guard depth < depthMax else { return "{…}" }
         var parts: [String] = []
-        for element in document {
+        for element in document where depth > 0 || !envelope.contains(element.name.string) {
             if parts.count == fieldsMax {
                 parts.append("…")
                 break
