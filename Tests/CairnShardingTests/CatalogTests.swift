@@ -18,6 +18,18 @@ struct CatalogTests {
         return reply["cursor"]!.asDocument!["firstBatch"]!.asArray!.map { $0.asDocument!["name"]!.stringValue! }
     }
 
+    @Test func F05_aDatabaseOfManyCollectionsAndViewsIsDroppedInFewRounds() async throws {
+        for number in 0..<50 { _ = try await cluster.insert("c\(number)", [["_id": 1]]) }
+        try await cluster.ok(["create": "view", "viewOn": "c0", "pipeline": []])
+        try await cluster.ok(["create": "stays"], database: "other")
+        let before = cluster.group(1).proposals
+        try await cluster.ok(["dropDatabase": 1])
+        #expect(cluster.group(1).proposals - before < 10)
+        #expect(try await names().isEmpty)
+        #expect(try await names("other") == ["stays"])
+        for number in 1...6 { #expect(cluster.group(number).replica.database.descriptors.isEmpty) }
+    }
+
     @Test func createDropAndCreateAgainIsAnotherCollection() async throws {
         try await cluster.ok(["create": "a"])
         try await cluster.ok(["create": "a"])

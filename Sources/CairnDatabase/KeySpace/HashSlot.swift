@@ -57,13 +57,13 @@ public struct SlotSet: Hashable, Sendable {
 
     public init(_ ranges: some Sequence<SlotRange>) {
         words = [UInt64](repeating: 0, count: HashSlot.count / 64)
-        count = 0
-        for range in ranges {
-            for slot in range.lower..<range.upper where words[slot >> 6] & (1 << UInt64(slot & 63)) == 0 {
-                words[slot >> 6] |= 1 << UInt64(slot & 63)
-                count += 1
+        for range in ranges where range.count > 0 {
+            for word in (range.lower >> 6)...((range.upper - 1) >> 6) {
+                let (before, behind) = (max(0, range.lower - word * 64), max(0, (word + 1) * 64 - range.upper))
+                words[word] |= (UInt64.max << before) & (UInt64.max >> behind)
             }
         }
+        count = words.reduce(0) { $0 + $1.nonzeroBitCount }
     }
 
     /// Every slot there is.

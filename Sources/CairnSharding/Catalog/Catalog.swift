@@ -56,14 +56,19 @@ extension Router {
                     "$or",
                     [
                         ["state": ["$ne": .string(BSONString(CatalogEntry.State.ready.rawValue))]],
-                        ["since": ["$gt": .date(milliseconds: changedSince)]],
+                        // One that is as it was made has no former descriptor that a group could go by.
+                        ["epoch": ["$gt": 1], "since": ["$gt": .date(milliseconds: changedSince)]],
                     ])
             }
             let body: Document = [
                 "filter": .document(filter), "sort": ["_id": 1], "limit": 1000, "batchSize": 1000, "singleBatch": true,
             ]
             let reply = try await askCatalog(.find, CatalogCollections.collections, body: body, deadline: deadline)
-            for document in reply.documents { entries.append(try CatalogEntry(document)) }
+            var turnBegan = clock.nanoseconds
+            for document in reply.documents {
+                entries.append(try CatalogEntry(document))
+                if entries.count & 31 == 0 { try await makeWay(since: &turnBegan) }
+            }
             guard let entry = entries.last, Int64(entry.descriptor.id.rawValue) > last else { return entries }
             last = Int64(entry.descriptor.id.rawValue)
         }
@@ -124,10 +129,10 @@ extension Router {
         return filter
     }
 
-    func removeCatalogEntry(_ id: CollectionID, deadline: UInt64) async throws(QueryError) {
-        let statement: Document = ["q": ["_id": .int64(Int64(id.rawValue))], "limit": 1]
+    func removeCatalogEntries(_ ids: [CollectionID], deadline: UInt64) async throws(QueryError) {
+        let statements = ids.map { id -> Document in ["q": ["_id": .int64(Int64(id.rawValue))], "limit": 1] }
         let reply = try await askCatalog(
-            .delete, CatalogCollections.collections, documents: [statement], deadline: deadline)
+            .delete, CatalogCollections.collections, documents: statements, deadline: deadline)
         if let error = try firstWriteError(reply.body) { throw error }
     }
 

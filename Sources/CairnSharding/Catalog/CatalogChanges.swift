@@ -117,44 +117,57 @@ extension Router {
                 try await retries.next(self, deadline: deadline)
                 continue
             }
-            if try await drop(current, deadline: deadline) { return current }
+            if try await drop([current], deadline: deadline).isEmpty { return current }
             try await retries.next(self, deadline: deadline)
         }
         return nil
     }
 
-    /// - Parameter state: the one that its entry must be in; nil for any.
-    /// - Returns: false when it was changed meanwhile.
-    private func drop(
-        _ current: CollectionDescriptor, _ state: CatalogEntry.State? = nil, deadline: UInt64
-    ) async throws(QueryError) -> Bool {
-        var gone = current
-        gone.epoch += 1
-        let entry = CatalogEntry(gone, state: .dropping, since: clock.wallMilliseconds)
-        guard try await replaceCatalogEntry(entry, ifEpoch: current.epoch, state, deadline: deadline) else {
-            return false
+    /// Drops collections together, in as many rounds as one takes.
+    ///
+    /// - Parameter state: the one that their entries must be in; nil for any.
+    /// - Returns: those that were changed meanwhile, and are still there.
+    func drop(
+        _ collections: [CollectionDescriptor], _ state: CatalogEntry.State? = nil, deadline: UInt64
+    ) async throws(QueryError) -> [CollectionDescriptor] {
+        guard !collections.isEmpty else { return [] }
+        let entries = collections.map { current in
+            var gone = current
+            gone.epoch += 1
+            return CatalogEntry(gone, state: .dropping, since: clock.wallMilliseconds)
         }
-        shardMap.forget(Namespace(trusted: current.database, current.name))
-        try await finishDrop(gone, deadline: deadline)
-        return true
+        let reply = try await askCatalog(
+            .update, CatalogCollections.collections, body: ["each": true],
+            documents: zip(entries, collections).map { Router.replacement($0, ifEpoch: $1.epoch, state) },
+            deadline: deadline)
+        if let error = try firstWriteError(reply.body) { throw error }
+        let areGone: [Bool]
+        do throws(CommandFailure) { areGone = try reply.body.eachCounts().map { $1.matched > 0 } } catch {
+            throw error.queryError
+        }
+        let gone = zip(entries, areGone).filter { $1 }.map(\.0.descriptor)
+        for collection in gone { shardMap.forget(Namespace(trusted: collection.database, collection.name)) }
+        if !gone.isEmpty { try await finishDrop(gone, deadline: deadline) }
+        return zip(collections, areGone).filter { !$1 }.map(\.0)
     }
 
-    /// Tells every data group, owner or not: one that only heard of the collection must refuse it as well.
-    func finishDrop(_ descriptor: CollectionDescriptor, deadline: UInt64) async throws(QueryError) {
-        let questions = layout.dataGroups.map { group in
-            Question(group, GroupRequest(.dropCollection, collection: descriptor.id, epoch: descriptor.epoch))
+    /// Tells every data group, owner or not: one that only heard of a collection must refuse it as well.
+    func finishDrop(_ collections: [CollectionDescriptor], deadline: UInt64) async throws(QueryError) {
+        let questions = layout.dataGroups.flatMap { group in
+            collections.map { Question(group, GroupRequest(.dropCollection, collection: $0.id, epoch: $0.epoch)) }
         }
         for result in await ask(questions, deadline: deadline) {
             switch result {
             case .success, .failure(.droppedCollection): continue
             case .failure(let failure):
                 guard case .error(let error) = CommandFailure(failure) else {
-                    throw QueryError(.internalError, "a group refused to drop collection \(descriptor.id)")
+                    throw QueryError(
+                        .internalError, "a group refused to drop one of the collections \(collections.map(\.id))")
                 }
                 throw error
             }
         }
-        try await removeCatalogEntry(descriptor.id, deadline: deadline)
+        try await removeCatalogEntries(collections.map(\.id), deadline: deadline)
     }
 
     /// Finishes or undoes what routers began and, being gone, will not finish. Safe to call at any time by any number of
@@ -169,7 +182,9 @@ extension Router {
         else { return }
         let recent = Set(entries.map(\.descriptor.id))
         installed = installed.filter { recent.contains($0.key) }
+        var turnBegan = clock.nanoseconds
         for entry in entries {
+            try? await makeWay(since: &turnBegan)
             let isOld = now - entry.since > Router.abandonedAfterMilliseconds
             switch entry.state {
             case .ready where isOld:
@@ -179,11 +194,11 @@ extension Router {
                 if (try? await install(descriptor, deadline: deadline)) != nil {
                     installed[descriptor.id] = descriptor.epoch
                 }
-            case .dropping where isOld: try? await finishDrop(entry.descriptor, deadline: deadline)
+            case .dropping where isOld: try? await finishDrop([entry.descriptor], deadline: deadline)
             case .copying, .sealed, .moving:
                 if isAbandoned(entry) { try? await reopen(entry, deadline: deadline) }
             case .filling where now - entry.since > Router.abandonedCopyAfterMilliseconds:
-                _ = try? await drop(entry.descriptor, .filling, deadline: deadline)
+                _ = try? await drop([entry.descriptor], .filling, deadline: deadline)
             case .ready, .dropping, .filling: continue
             }
         }

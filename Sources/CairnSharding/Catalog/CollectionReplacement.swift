@@ -81,7 +81,7 @@ extension Router {
         case 2:
             try await finishRename(renamed, from: from, to: target, deadline: deadline)
             // What is to stay for a while is dropped by others, see `resumeCatalogWork`.
-            if keepingOld == 0 { try await finishDrop(gone, deadline: deadline) }
+            if keepingOld == 0 { try await finishDrop([gone], deadline: deadline) }
             return .done
         case 1:
             if let now = try await settledEntry(target, deadline: deadline), now.descriptor.id == renamed.id {

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnDatabase
 import CairnQuery
 
 /// One operation of a `bulkWrite`, as `insert`, `update` or `delete` takes it.
@@ -110,6 +111,7 @@ struct BulkRequest {
                 "Write batch sizes must be between 1 and \(Router.statementsMax). Got \(documents.count) operations.")
         }
         var namespaces: [Namespace] = []
+        var named: Set<Namespace> = []
         for information in try Self.list("nsInfo", of: command) {
             if information["encryptionInformation"] != nil {
                 throw QueryError(
@@ -120,7 +122,7 @@ struct BulkRequest {
                     .missingRequiredField, "BSON field 'bulkWrite.nsInfo.ns' is missing but a required field")
             }
             let namespace = try Namespace(parsing: name)
-            guard !namespaces.contains(namespace) else {
+            guard named.insert(namespace).inserted else {
                 throw QueryError(.badValue, "BulkWrite nsInfo names \(namespace) twice")
             }
             namespaces.append(namespace)
@@ -155,23 +157,26 @@ struct BulkRequest {
         return try list.documents(of: name)
     }
 
-    /// What can be carried out together, in the order in which that is to be done.
+    /// Under which part of the numbered write an insertion is remembered. In order, insertions between other
+    /// operations go one by one, and each would write a record of all before it. Without an order they go together.
+    func part(of operation: BulkOperation) -> Int32 {
+        isOrdered ? max(0, statementIDs[operation.index] / GroupRequest.statementsOfPart) : 0
+    }
+
+    /// What can be carried out together, in the order in which that is to be done; no more than a turn has time for.
     var batches: [[BulkOperation]] {
         struct Key: Hashable {
             let kind: BulkOperation.Kind
             let namespace: Int
+            let part: Int32
         }
         var batches: [[BulkOperation]] = []
         var places: [Key: Int] = [:]
         for operation in operations {
-            let key = Key(kind: operation.kind, namespace: operation.namespace)
-            if isOrdered, let last = batches.last?.last {
-                if Key(kind: last.kind, namespace: last.namespace) == key {
-                    batches[batches.count - 1].append(operation)
-                } else {
-                    batches.append([operation])
-                }
-            } else if let place = places[key] {
+            let key = Key(kind: operation.kind, namespace: operation.namespace, part: part(of: operation))
+            if let place = places[key], batches[place].count < GroupRequest.statementsOfPart,
+                !isOrdered || place == batches.count - 1
+            {
                 batches[place].append(operation)
             } else {
                 places[key] = batches.count

@@ -17,7 +17,7 @@ extension Router {
             router: self, request: request, session: command.session,
             variables: variables, deadline: command.deadline!)
         try await writer.run()
-        let cursor = try cursor(over: writer.replies, namespace: "admin.$cmd.bulkWrite")
+        let cursor = try cursor(over: try await writer.replies(), namespace: "admin.$cmd.bulkWrite")
         let batchSize = try command.body.nested("cursor")?.count("batchSize")
         let first = try await firstReply(
             cursor, batchSize: batchSize.map { Int(clamping: $0) } ?? .max, isSingleBatch: false,
@@ -68,10 +68,15 @@ private final class BulkWriter {
     }
 
     /// What the cursor gives out, in the order of the operations.
-    var replies: [Document] { results.sorted { $0.index < $1.index }.map(\.reply) }
+    func replies() async throws(QueryError) -> [Document] {
+        try await router.apartIfMany(results.count) { [results] in results.sorted { $0.index < $1.index }.map(\.reply) }
+    }
 
     func run() async throws(QueryError) {
-        for batch in request.batches {
+        let batches = try await router.apartIfMany(request.operations.count) { [request] in request.batches }
+        var turnBegan = router.clock.nanoseconds
+        for batch in batches {
+            try await router.makeWay(since: &turnBegan)
             do throws(QueryError) {
                 switch batch[0].kind {
                 case .insert: try await insert(batch)
@@ -91,8 +96,9 @@ private final class BulkWriter {
     private func insert(_ operations: [BulkOperation]) async throws(QueryError) {
         let stamp = session ?? router.takeSession()
         defer { if session == nil { router.giveBack(stamp) } }
-        let batch = try await router.insertBatch(
+        var batch = try await router.insertBatch(
             operations.map(\.statement), statementIDs: operations.map { request.statementIDs[$0.index] })
+        batch.part = request.part(of: operations[0])
         let writer = InsertWriter(
             router: router, namespace: request.namespaces[operations[0].namespace], batch: batch, stamp: stamp,
             isClients: session != nil, options: options, deadline: deadline)

@@ -49,20 +49,28 @@ extension Router {
         ]
     }
 
-    /// `dropDatabase`: all its collections, one by one.
+    /// `dropDatabase`: all its collections, a few at a time. Each round has a command's time.
     func dropDatabase(_ command: ClientCommand) async throws(QueryError) -> Document {
         try Namespace.check(database: command.database)
         try refuseCatalogWrite(Namespace(trusted: command.database, ""))
-        var dropped = false
-        for entry in try await catalogEntries(database: command.database, deadline: command.deadline!)
-        where entry.state != .dropping {
-            let namespace = Namespace(trusted: entry.descriptor.database, entry.descriptor.name)
-            _ = try await dropCollection(namespace, deadline: command.deadline!)
-            dropped = true
+        var left = try await catalogEntries(database: command.database, deadline: command.deadline!)
+            .filter { $0.state != .dropping }[...]
+        if left.isEmpty { return Router.done }
+        while !left.isEmpty {
+            let round = left.prefix(Router.droppedAtOnce)
+            left.removeFirst(round.count)
+            let deadline = command.limit ?? clock.nanoseconds + options.commandNanoseconds
+            let isPlain = { (entry: CatalogEntry) in entry.state == .ready && !entry.descriptor.isView }
+            let changed = try await drop(round.filter(isPlain).map(\.descriptor), .ready, deadline: deadline)
+            for other in changed + round.filter({ !isPlain($0) }).map(\.descriptor) {
+                _ = try await dropCollection(Namespace(trusted: other.database, other.name), deadline: deadline)
+            }
         }
-        if !dropped { return Router.done }
         return ["dropped": .string(BSONString(command.database)), "ok": 1.0]
     }
+
+    /// Each is a request to every group.
+    private static let droppedAtOnce = 16
 
     /// `renameCollection`, over databases too: the documents stay where they are, under the same number.
     func renameCollection(_ command: ClientCommand) async throws(QueryError) -> Document {
@@ -124,8 +132,20 @@ extension Router {
             filter.isEmpty ? nil : try Filter(parsing: filter)
         }
         let namesOnly = command.body.flag("nameOnly") ?? false
-        var documents: [Document] = []
         let entries = try await catalogEntries(database: command.database, deadline: command.deadline!)
+        let documents = try await apartIfMany(entries.count, deadline: command.deadline!) { () throws(QueryError) in
+            try Router.listing(of: entries, matching: filter, namesOnly: namesOnly)
+        }
+        let size = try command.body.nested("cursor")?.count("batchSize")
+        return try await firstReply(
+            try cursor(over: documents, namespace: "\(command.database).$cmd.listCollections"),
+            batchSize: size.map { Int(clamping: $0) } ?? .max, isSingleBatch: false, deadline: command.deadline!)
+    }
+
+    private static func listing(
+        of entries: [CatalogEntry], matching filter: Filter?, namesOnly: Bool
+    ) throws(QueryError) -> [Document] {
+        var documents: [Document] = []
         for entry in entries.sorted(by: { $0.descriptor.name < $1.descriptor.name }) where entry.isClients {
             let descriptor = entry.descriptor
             let type: Value = descriptor.isView ? "view" : "collection"
@@ -146,10 +166,7 @@ extension Router {
                 documents.append(whole)
             }
         }
-        let size = try command.body.nested("cursor")?.count("batchSize")
-        return try await firstReply(
-            try cursor(over: documents, namespace: "\(command.database).$cmd.listCollections"),
-            batchSize: size.map { Int(clamping: $0) } ?? .max, isSingleBatch: false, deadline: command.deadline!)
+        return documents
     }
 
     /// The index that every collection has, as `listIndexes` shows it.
@@ -175,12 +192,14 @@ extension Router {
         }
         var databases: [Value] = []
         var total: Int64 = 0
+        var turnBegan = clock.nanoseconds
         for name in collections.keys.sorted() {
             var document: Document = ["name": .string(BSONString(name))]
             if !namesOnly {
                 var size: Int64 = 0
                 for descriptor in collections[name]! where !descriptor.isView {
                     let namespace = Namespace(trusted: descriptor.database, descriptor.name)
+                    try await makeWay(since: &turnBegan)
                     size += try await statistics(of: namespace, deadline: command.deadline!)?.size ?? 0
                 }
                 document.set("sizeOnDisk", .int64(size))

@@ -17,12 +17,7 @@ extension Router {
             variables: variables, options: WriteOptions(command.body),
             deadline: command.deadline!, limit: command.limit)
         try await writer.run(statements, ordered: command.body.flag("ordered") ?? true)
-
-        var builder = DocumentBuilder()
-        builder.append("n", Router.number(writer.outcome.matched))
-        Router.append(writeErrors: writer.outcome.errors, to: &builder)
-        builder.append("ok", .double(1))
-        return builder.finish()
+        return try await reply(to: writer.outcome)
     }
 
     private static func deleteStatements(of command: ClientCommand) throws(QueryError) -> [WriteStatement] {

@@ -21,7 +21,9 @@ extension Router {
         let namespace = try namespace(of: command)
         let documents = try Router.statements(of: command, field: "documents")
         // What is much takes as long as it takes, unless the client says otherwise.
-        let isLarge = documents.count > Int(GroupRequest.statementsOfPart)
+        let isLarge =
+            documents.count > Int(GroupRequest.statementsOfPart)
+            || documents.reduce(0) { $0 + $1.byteCount } > options.requestBytesMax
         let deadline = isLarge && command.limit == nil ? .max : command.deadline!
         let ordered = command.body.flag("ordered") ?? true
         let batch = try await insertBatch(
@@ -33,12 +35,7 @@ extension Router {
             router: self, namespace: namespace, batch: batch, stamp: stamp, isClients: command.session != nil,
             options: WriteOptions(command.body), deadline: deadline)
         try await writer.run(ordered: ordered)
-
-        var builder = DocumentBuilder()
-        builder.append("n", .int32(Int32(clamping: writer.stored)))
-        Router.append(writeErrors: writer.errors, to: &builder)
-        builder.append("ok", .double(1))
-        return builder.finish()
+        return try await reply(to: WriteOutcome(matched: Int64(writer.stored), errors: writer.errors))
     }
 
     /// The documents as the groups take them.
@@ -93,6 +90,8 @@ struct InsertBatch {
     private(set) var slots: [UInt16] = []
     var idsAreOurs = true
     var statementIDs: [Int32]
+    /// Under which part of the numbered write all of them are remembered.
+    var part: Int32 = 0
 
     init(statementIDs: [Int32]) {
         self.statementIDs = statementIDs
@@ -225,7 +224,9 @@ final class InsertWriter {
         var byHash: [UInt64: Int] = [:]
         byHash.reserveCapacity(batch.ids.count)
         var perGroup: [UInt32: [Value]] = [:]
+        var turnBegan = router.clock.nanoseconds
         for (index, id) in batch.ids.enumerated() {
+            if index & 1023 == 1023 { try await router.makeWay(since: &turnBegan) }
             switch id {
             case .array, .regex, .undefined:
                 suspects.insert(index)
@@ -254,7 +255,8 @@ final class InsertWriter {
             }
             do throws(CommandFailure) {
                 for reply in try await router.ask(questions, deadline: deadline).replies() {
-                    for document in reply.documents {
+                    for (count, document) in reply.documents.enumerated() {
+                        if count & 1023 == 1023 { try? await router.makeWay(since: &turnBegan) }
                         guard let id = document["_id"] else { continue }
                         if let index = byHash[XXH64.hash(KeyEncoding.encode(id))] { suspects.insert(index) }
                     }
@@ -274,7 +276,7 @@ final class InsertWriter {
     /// Which documents of the batch a former try of the same command stored.
     private func executedStatements() async throws(QueryError) -> Set<Int> {
         let executed = try await router.executed(
-            stamp, statementIDs: batch.statementIDs, of: descriptor, deadline: deadline)
+            stamp, statementIDs: batch.statementIDs, part: batch.part, of: descriptor, deadline: deadline)
         var indexes: Set<Int> = []
         for (index, id) in batch.statementIDs.enumerated() where executed[id] != nil { indexes.insert(index) }
         return indexes
@@ -291,7 +293,9 @@ final class InsertWriter {
         var retries = StaleRetries()
         while !pending.isEmpty {
             var perGroup: [UInt32: [Int]] = [:]
-            for index in pending {
+            var turnBegan = router.clock.nanoseconds
+            for (count, index) in pending.enumerated() {
+                if count & 1023 == 1023 { try await router.makeWay(since: &turnBegan) }
                 perGroup[group(of: index), default: []].append(index)
             }
             let groups = perGroup.keys.sorted()
@@ -309,6 +313,7 @@ final class InsertWriter {
                 }
                 let results = await router.ask(questions, deadline: deadline)
                 for (part, result) in zip(parts, results) {
+                    if !errors.isEmpty { try await router.makeWay(since: &turnBegan) }
                     do throws(CommandFailure) {
                         let hadError = try note(try result.reply(), part.indexes)
                         if hadError && ordered { queues[part.queue] = [] }
@@ -332,9 +337,8 @@ final class InsertWriter {
             // One group keeps the order by itself, several do not.
             if ordered, wasWhole, descriptor.groups.count > 1 { return try await sendInOrder(pending) }
         }
-        errors.sort { $0.index < $1.index }
         // Several groups may each have met an error of their own; an ordered batch reports the first.
-        if ordered, errors.count > 1 { errors.removeSubrange(1...) }
+        if ordered, let first = errors.min(by: { $0.index < $1.index }) { errors = [first] }
     }
 
     private func nextPart(of queue: inout ArraySlice<Int>) -> ArraySlice<Int> {
@@ -353,6 +357,7 @@ final class InsertWriter {
 
     private func question(_ group: UInt32, _ indexes: ArraySlice<Int>, ordered: Bool) -> Question {
         var body: Document = ordered ? Document() : ["ordered": false]
+        if batch.part > 0 { body.set("part", .int32(batch.part)) }
         options.set(in: &body)
         let request = GroupRequest(
             .insert, collection: descriptor.id, epoch: descriptor.epoch, session: stamp,

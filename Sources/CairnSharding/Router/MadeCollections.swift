@@ -77,8 +77,10 @@ extension Router {
     }
 
     private func clientsEntries(_ deadline: UInt64) async throws(QueryError) -> [CatalogEntry] {
-        try await catalogEntries(deadline: deadline).filter(\.isClients)
-            .sorted { $0.descriptor.namespace < $1.descriptor.namespace }
+        let entries = try await catalogEntries(deadline: deadline)
+        return try await apartIfMany(entries.count, deadline: deadline) {
+            entries.filter(\.isClients).sorted { $0.descriptor.namespace < $1.descriptor.namespace }
+        }
     }
 
     private func matching(

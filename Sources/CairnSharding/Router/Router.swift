@@ -227,7 +227,7 @@ extension Router {
     /// given up after ``RouterOptions/commandNanoseconds`` all the same.
     private static let takesItsTime: Set<String> = [
         "find", "getMore", "count", "distinct", "aggregate", "explain", "validate", "collStats", "dbStats", "dataSize",
-        "datasize", "bulkWrite",
+        "datasize", "bulkWrite", "listCollections", "listDatabases",
     ]
 
     private static let commandNames: Set<String> = [

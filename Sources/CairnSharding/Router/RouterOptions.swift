@@ -44,9 +44,9 @@ public struct RouterOptions: Sendable {
     /// Bytes of documents sent to one group in one request; larger batches go in several.
     public var requestBytesMax = 4 << 20
     /// Documents of an insertion in one such request.
-    public var requestDocumentsMax = 10_000
+    public var requestDocumentsMax = 2_500
     /// How long a command that does not have to wait keeps the loop to itself.
-    public var turnNanoseconds: UInt64 = 3_000_000
+    public var turnNanoseconds: UInt64 = 1_000_000
 
     public init() {}
 }

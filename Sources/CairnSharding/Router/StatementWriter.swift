@@ -57,19 +57,18 @@ final class StatementWriter {
             descriptor = try await router.collectionForWriting(namespace, deadline: deadline)
         }
         if descriptor == nil {
-            checkAll(statements, ordered: ordered)
+            try await checkAll(statements, ordered: ordered)
         } else if ordered {
             try await runInOrder(statements)
         } else {
             try await runAtOnce(statements)
         }
-        outcome.errors.sort { $0.index < $1.index }
-        outcome.upserted.sort { $0.index < $1.index }
     }
 
     /// Without a collection there is nothing to change, and a mistake is one all the same.
-    private func checkAll(_ statements: [WriteStatement], ordered: Bool) {
+    private func checkAll(_ statements: [WriteStatement], ordered: Bool) async throws(QueryError) {
         for statement in statements where !ordered || outcome.errors.isEmpty {
+            try await router.makeWay(since: &turnBegan)
             do throws(QueryError) { try check(statement) } catch {
                 outcome.errors.append((statement.index, Router.writeError(statement.index, error)))
             }
@@ -111,6 +110,7 @@ final class StatementWriter {
 
     private func runAtOnce(_ statements: [WriteStatement]) async throws(QueryError) {
         var targeted: [WriteStatement] = []
+        targeted.reserveCapacity(statements.count)
         var others: [WriteStatement] = []
         for statement in statements {
             if statement.index & 255 == 255 { try await router.makeWay(since: &turnBegan) }
@@ -158,7 +158,8 @@ final class StatementWriter {
         var retries = StaleRetries()
         while !pending.isEmpty, let sent = descriptor {
             var perGroup: [UInt32: [WriteStatement]] = [:]
-            for statement in pending {
+            for (count, statement) in pending.enumerated() {
+                if count & 255 == 255 { try await router.makeWay(since: &turnBegan) }
                 guard let group = try await group(of: statement) else {
                     // The collection was placed anew meanwhile, and no one group has all of it any more.
                     try await runAlone(statement)
@@ -263,6 +264,8 @@ final class StatementWriter {
     // MARK: statements that concern several groups
 
     private func runAlone(_ statement: WriteStatement) async throws(QueryError) {
+        // A search that finds nothing in groups of this loop has not waited for anybody.
+        if statement.index & 15 == 15 { try await router.makeWay(since: &turnBegan) }
         do throws(QueryError) {
             try await statement.isMulti ? runEverywhere(statement) : runOnOne(statement)
         } catch {

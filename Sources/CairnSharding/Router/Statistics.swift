@@ -116,6 +116,7 @@ extension Router {
         var collections = 0
         var indexes = 0
         var views = 0
+        var turnBegan = clock.nanoseconds
         for entry in try await catalogEntries(database: command.database, deadline: command.deadline!)
         where entry.isClients {
             if entry.descriptor.isView {
@@ -123,6 +124,7 @@ extension Router {
                 continue
             }
             let namespace = Namespace(trusted: entry.descriptor.database, entry.descriptor.name)
+            try await makeWay(since: &turnBegan)
             guard let part = try await statistics(of: namespace, deadline: command.deadline!) else { continue }
             collections += 1
             indexes += entry.descriptor.indexes.count + 1

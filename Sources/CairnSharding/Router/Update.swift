@@ -17,21 +17,7 @@ extension Router {
             variables: variables, options: WriteOptions(command.body),
             deadline: command.deadline!, limit: command.limit)
         try await writer.run(statements, ordered: command.body.flag("ordered") ?? true)
-
-        let outcome = writer.outcome
-        var builder = DocumentBuilder()
-        builder.append("n", Router.number(outcome.matched))
-        if !outcome.upserted.isEmpty {
-            builder.append(
-                "upserted",
-                .array(
-                    BSONArray(
-                        outcome.upserted.map { .document(["index": .int32(Int32($0.index)), "_id": $0.id]) })))
-        }
-        builder.append("nModified", Router.number(outcome.modified))
-        Router.append(writeErrors: outcome.errors, to: &builder)
-        builder.append("ok", .double(1))
-        return builder.finish()
+        return try await reply(to: writer.outcome, isUpdate: true)
     }
 
     private static func updateStatements(of command: ClientCommand) throws(QueryError) -> [WriteStatement] {

@@ -35,8 +35,15 @@ extension Router {
     ) async throws(QueryError) -> Value {
         let count =
             command.sequences.first { $0.name == field }?.documents.count ?? command.body[field]?.asArray?.count ?? 0
+        return try await apartIfMany(count, deadline: command.deadline ?? .max, work)
+    }
+
+    /// Does something for each of `count` statements or documents: on another thread when there are many.
+    func apartIfMany<Value: Sendable>(
+        _ count: Int, deadline: UInt64 = .max, _ work: @escaping @Sendable () throws(QueryError) -> Value
+    ) async throws(QueryError) -> Value {
         guard count > Int(GroupRequest.statementsOfPart) else { return try work() }
-        return try await apart(deadline: command.deadline ?? .max, work)
+        return try await apart(deadline: deadline, work)
     }
 
     /// Does something where the command stands, and begins anew on another thread when that takes more than a millisecond or so.

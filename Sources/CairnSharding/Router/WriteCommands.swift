@@ -57,9 +57,40 @@ extension Router {
         descriptor.retriesUntil.map { $0 > clock.wallMilliseconds } ?? false
     }
 
+    /// The answer to an `insert`, a `delete` or, with `nModified`, an `update`.
+    func reply(to outcome: WriteOutcome, isUpdate: Bool = false) async throws(QueryError) -> Document {
+        try await apartIfMany(outcome.upserted.count + outcome.errors.count) {
+            var builder = DocumentBuilder()
+            builder.append("n", Router.number(outcome.matched))
+            if !outcome.upserted.isEmpty {
+                builder.appendArray("upserted") { array in
+                    for (index, id) in outcome.upserted.sorted(by: { $0.index < $1.index }) {
+                        array.append(["index": .int32(Int32(index)), "_id": id] as Document)
+                    }
+                }
+            }
+            if isUpdate { builder.append("nModified", Router.number(outcome.modified)) }
+            Router.append(writeErrors: outcome.errors, to: &builder)
+            builder.append("ok", .double(1))
+            return builder.finish()
+        }
+    }
+
+    /// Errors beyond so many bytes have an empty message, as in MongoDB, and no details. 100,000 such ones fit into
+    /// what is left of 16 MiB.
+    private static let errorBytesMax = 11 << 20
+
     static func append(writeErrors: [(index: Int, error: Document)], to builder: inout DocumentBuilder) {
         guard !writeErrors.isEmpty else { return }
-        builder.append("writeErrors", .array(BSONArray(writeErrors.map { .document($0.error) })))
+        var bytes = 0
+        builder.appendArray("writeErrors") { array in
+            for (index, error) in writeErrors.sorted(by: { $0.index < $1.index }) {
+                let isWhole = bytes == 0 || bytes + error.byteCount <= errorBytesMax
+                bytes += error.byteCount
+                array.append(
+                    isWhole ? error : ["index": .int32(Int32(index)), "code": error["code"] ?? 1, "errmsg": ""])
+            }
+        }
     }
 }
 
