@@ -229,6 +229,9 @@ public final class GroupDatabase {
     /// To be told whether there are such writes: those that come later wait behind them.
     public func noteWaitForRoom(_ isWaitedFor: Bool) { evaluator?.othersWaitForRoom = isWaitedFor }
 
+    /// Bytes of the values that the last evaluation of a write has written.
+    public var bytesOfLastShare: Int { evaluator?.bytesWritten ?? 0 }
+
     /// Whether there is anything to propose.
     public var hasProposal: Bool { evaluator?.hasProposal ?? false }
 
@@ -248,13 +251,14 @@ public final class GroupDatabase {
     ///     back as ``Evaluation/Outcome/deferred(_:)``.
     ///   - isElsewhere: whether a query comes back so in any case, because there is other work for the caller.
     ///   - prepared: what the last read that was deferred for this write found out (``DeferredRead/Outcome/preparedWrite``).
+    ///   - share: how much a write may do before it comes back as ``Evaluation/Outcome/unfinished(_:)``.
     public func evaluate(
         _ request: GroupRequest, _ context: EvaluationContext, mode: ReadMode = .any, isElsewhere: Bool = false,
-        prepared: PreparedWrite? = nil
+        prepared: PreparedWrite? = nil, share: WriteShare? = nil
     ) -> Evaluation {
         do {
             return request.operation.isWrite
-                ? try write(request, context, mode, prepared)
+                ? try write(request, context, mode, prepared, share)
                 : try read(request, context, mode, isElsewhere: isElsewhere)
         } catch {
             note(error)
@@ -279,12 +283,13 @@ public final class GroupDatabase {
     }
 
     private func write(
-        _ request: GroupRequest, _ context: EvaluationContext, _ mode: ReadMode, _ prepared: PreparedWrite?
+        _ request: GroupRequest, _ context: EvaluationContext, _ mode: ReadMode, _ prepared: PreparedWrite?,
+        _ share: WriteShare?
     ) throws -> Evaluation {
         guard let evaluator else { return Evaluation(.answer(.failure(.notLeader(hint: nil)))) }
         let purpose: WritePreparation.Purpose
         do {
-            return try evaluator.evaluate(request, context, mode, prepared)
+            return try evaluator.evaluate(request, context, mode, prepared, share: share)
         } catch let need as Unprepared {
             purpose = .statement(need)
         } catch  where (mode == .cacheOnly || prepared?.hasReaders == true) && ReadLimit.isReached(error) {
@@ -324,6 +329,31 @@ public final class GroupDatabase {
     /// The descriptors that the applied state holds, by collection id.
     public var descriptors: [CollectionDescriptor] {
         catalog.collections.values.map(\.descriptor).sorted { $0.id < $1.id }
+    }
+
+    /// The collections that have more than `bytes` of the tables, by id.
+    ///
+    /// - Complexity: estimates for stretches of ids, which are halved only while they have that much.
+    public func collections(largerThan bytes: UInt64) -> [(collection: CollectionDescriptor, bytes: UInt64)] {
+        var found: [(collection: CollectionDescriptor, bytes: UInt64)] = []
+        var stretches = [0...(UInt32.max - 1)]
+        while let ids = stretches.popLast() {
+            let (first, last) = (ids.lowerBound, ids.upperBound)
+            let size = engine.estimateTableBytes(of: CollectionID(first), through: CollectionID(last))
+            guard size > bytes else { continue }
+            if first < last {
+                let middle = first + (last - first) / 2
+                stretches += [(middle + 1)...last, first...middle]
+            } else if let collection = descriptor(of: CollectionID(first)) {
+                found.append((collection, size))
+            }
+        }
+        return found
+    }
+
+    /// Bytes of the tables that belong to collections whose copies have taken their places. They stay for open cursors.
+    public var replacedBytes: UInt64 {
+        catalog.collections.values.reduce(0) { $0 + ($1.owned.isEmpty ? engine.estimateTableBytes(of: $1.id) : 0) }
     }
 
     /// The descriptor that the applied state holds for a collection.

@@ -9,6 +9,8 @@ final class LoopReaderPool: ReaderPool {
     private let threads: NIOThreadPool
     /// For what takes long; those of `threads` where there are none.
     private let longThreads: NIOThreadPool
+    /// For single documents, likewise.
+    private let lookupThreads: NIOThreadPool
     private let eventLoop: any EventLoop
     private let clock: LoopClock
     private let finished = FinishedReads()
@@ -19,9 +21,13 @@ final class LoopReaderPool: ReaderPool {
     /// nothing to do.
     private static let underWayMax = 1
 
-    init(threads: NIOThreadPool, longThreads: NIOThreadPool, eventLoop: any EventLoop, clock: LoopClock) {
+    init(
+        threads: NIOThreadPool, longThreads: NIOThreadPool, lookupThreads: NIOThreadPool? = nil,
+        eventLoop: any EventLoop, clock: LoopClock
+    ) {
         self.threads = threads
         self.longThreads = longThreads
+        self.lookupThreads = lookupThreads ?? threads
         self.eventLoop = eventLoop
         self.clock = clock
     }
@@ -36,6 +42,19 @@ final class LoopReaderPool: ReaderPool {
 
     func run<Outcome: Sendable>(
         _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
+    ) {
+        run(work, on: threads, then: completion)
+    }
+
+    func runLookup<Outcome: Sendable>(
+        _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
+    ) {
+        run(work, on: lookupThreads, then: completion)
+    }
+
+    private func run<Outcome: Sendable>(
+        _ work: @escaping @Sendable () -> Outcome, on threads: NIOThreadPool,
+        then completion: @escaping (Outcome) -> Void
     ) {
         underWay += 1
         // Bound to the loop it came from and runs on: the box makes that a checked fact.

@@ -29,6 +29,7 @@ actor NodeLoop {
     let clock: LoopClock
     /// Of what the groups of this loop do in the background.
     let backgroundPace = BackgroundPace()
+    let largeWritePace = LargeWritePace()
     let tasks: EventLoopTaskExecutor
     /// All loops of the node, this one included.
     private(set) var siblings: [NodeLoop] = []
@@ -69,6 +70,8 @@ actor NodeLoop {
     private var goesOnAfterOthers = false
     /// What replies have at their end, renewed every second.
     private(set) var clusterTime = ClusterTime.fields(wallMilliseconds: LoopClock.wallMilliseconds)
+    /// Whether a look through the catalog is under way; with many collections it takes more than a second.
+    private var resumesCatalogWork = false
     private var isFlushing = false
     private var freedMemory = FreedMemory()
     /// Collections that had long answers lately: how long the last one was, and when that was.
@@ -225,8 +228,12 @@ actor NodeLoop {
         keepReplicas()
         watchLayout()
         setNeedsFlush()
-        if groups[.meta]?.role.isLeader == true, let router {
-            Task.immediate(executorPreference: tasks) { await router.resumeCatalogWork() }
+        if groups[.meta]?.role.isLeader == true, !resumesCatalogWork, let router {
+            resumesCatalogWork = true
+            Task.immediate(executorPreference: tasks) {
+                await router.resumeCatalogWork()
+                resumesCatalogWork = false
+            }
         }
         spreadOutgrown()
         if index == 0 {

@@ -39,6 +39,8 @@ final class NodeStorage: Sendable {
     private let prepared = PreparedTablets()
     /// Where reads go that are not answered from memory.
     private let readers: NIOThreadPool
+    /// Where those go that are about one document.
+    private let lookups: NIOThreadPool
     /// Where queries put what does not fit into memory.
     let spill: SpillFolder
     private let logger: Logger
@@ -80,6 +82,8 @@ final class NodeStorage: Sendable {
         spill = try SpillFolder(in: "\(configuration.dataDirectory)/spill", fileSystem)
         readers = NIOThreadPool(numberOfThreads: configuration.readerThreads)
         readers.start()
+        lookups = NIOThreadPool(numberOfThreads: configuration.readerThreads)
+        lookups.start()
     }
 
     /// Opens the folder, or makes it.
@@ -166,7 +170,8 @@ final class NodeStorage: Sendable {
     /// The node's reader threads, as a loop uses them.
     func makeReaders(for loop: isolated NodeLoop) -> LoopReaderPool {
         LoopReaderPool(
-            threads: readers, longThreads: loop.shared.longQueryThreads, eventLoop: loop.eventLoop, clock: loop.clock)
+            threads: readers, longThreads: loop.shared.longQueryThreads, lookupThreads: lookups,
+            eventLoop: loop.eventLoop, clock: loop.clock)
     }
 
     /// Opens the replica of a group, or makes it.
@@ -183,7 +188,8 @@ final class NodeStorage: Sendable {
         let replica = try DataGroup(
             group: group, node: configuration.node, directory: folders.path(of: group), fileSystem: fileSystem,
             clock: loop.clock, readers: makeReaders(for: loop), options: options,
-            databaseOptions: databaseOptions(loop.shared), backgroundPace: loop.backgroundPace, openEngine: openEngine)
+            databaseOptions: databaseOptions(loop.shared), backgroundPace: loop.backgroundPace,
+            largeWritePace: loop.largeWritePace, openEngine: openEngine)
         return (replica, isNewcomer)
     }
 
@@ -258,6 +264,7 @@ final class NodeStorage: Sendable {
     func close() async {
         // Readers that are at work end by themselves; there is nothing to do about one that does not.
         try? await readers.shutdownGracefully()
+        try? await lookups.shutdownGracefully()
         writer.stop()
         lock.release()
     }

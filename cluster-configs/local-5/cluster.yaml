@@ -49,7 +49,8 @@ storage:
   # Bytes of table blocks that all groups of a node keep in memory. Left out, a node takes half of what memtables and queries
   # leave of the memory that it may use, shared with the other nodes at its host, and says so in its log when it starts.
   # cache-bytes: 268435456
-  # Threads that read what is not in the cache, and run queries that look at many documents.
+  # Threads that read what is not in the cache, and run queries that look at many documents. As many again fetch
+  # single documents, which so wait for no query.
   reader-threads: 4
   # Bytes of that cache and the memtables of all groups together: beyond it the largest memtable is written out early, and
   # writes slow down. 0 is the cache and 256 MiB, or the cache and four memtables if that is more.

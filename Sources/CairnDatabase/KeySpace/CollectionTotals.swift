@@ -97,7 +97,7 @@ struct TotalsTrust: Equatable {
         guard term != writtenTerm else { return }
         writtenTerm = term
         era = nil
-        try batch.forEach { operation in
+        batch.forEach { operation in
             if case .put(let key, let value) = operation, key.elementsEqual(CollectionTotals.markKey) {
                 era = SystemKey.number(value)
             }

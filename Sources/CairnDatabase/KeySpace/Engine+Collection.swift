@@ -11,8 +11,10 @@ extension Engine {
     }
 
     /// About how many bytes of tables a collection has at least, indexes included, as far as that can be told without a look at the disk.
-    public func estimateTableBytes(of collection: CollectionID) -> UInt64 {
-        let (from, to) = (KeySpace.prefix(collection, .records), KeySpace.end(of: collection))
+    ///
+    /// - Parameter last: counts all collections up to this one, too.
+    public func estimateTableBytes(of collection: CollectionID, through last: CollectionID? = nil) -> UInt64 {
+        let (from, to) = (KeySpace.prefix(collection, .records), KeySpace.end(of: last ?? collection))
         return (try? estimateTableBytes(from: from[...], to: to[...], mode: .cacheOnly)) ?? 0
     }
 }

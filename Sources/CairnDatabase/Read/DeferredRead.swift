@@ -53,6 +53,20 @@ public struct DeferredRead: Sendable {
         self.stepsMax = isLong ? .max : stepsMax
     }
 
+    /// Whether it is about one document that is named by its `_id`, so that it takes a few blocks and no search.
+    public var isLookup: Bool {
+        let request: GroupRequest
+        switch work {
+        case .query(let query): request = query.request
+        case .preparation(let preparation): request = preparation.request
+        case .more: return false
+        }
+        guard !isLong, request.documents.count <= 1 else { return false }
+        if request.operation == .insert { return true }
+        let filter = (request.documents.first?["q"] ?? request.body["filter"] ?? request.body["query"])?.asDocument
+        return filter?["_id"].map(KeySpace.isPlainID) ?? false
+    }
+
     /// What ends the work before its time; nil for work that is short.
     public var interruption: Interruption? {
         switch work {

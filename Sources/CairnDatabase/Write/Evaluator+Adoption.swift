@@ -85,11 +85,9 @@ extension Evaluator {
 
     /// Deletes what copies brought along, once no client tries so old a write again.
     func forgetAdoptedSessions(_ context: EvaluationContext) throws {
-        for collection in catalog.collections.values.sorted(by: { $0.id < $1.id }) {
-            guard let until = collection.descriptor.retriesUntil, until < Int64(clamping: context.nowMilliseconds)
-            else {
-                continue
-            }
+        let now = Int64(clamping: context.nowMilliseconds)
+        let copies = catalog.collections.values.filter { ($0.descriptor.retriesUntil ?? .max) < now }
+        for collection in copies.sorted(by: { $0.id < $1.id }) {
             let prefix = AdoptedSessions.prefix(collection.id)
             if try !view.isEmpty(prefix: prefix) {
                 deleteRange(from: prefix, to: ByteOrder.successor(ofPrefix: prefix)!)

@@ -5,6 +5,8 @@ import CairnStorage
 extension Evaluator {
     /// Bytes of documents that one step reads: some milliseconds' work.
     private static let buildBytesMax = 1 << 20
+    /// Entries after which a step ends: a document with an array has many.
+    private static let buildEntriesMax = 2_000
 
     /// Reads some documents and writes the entries that they lack in an index which writes maintain already.
     ///
@@ -46,6 +48,11 @@ extension Evaluator {
         var fields: [ArraySlice<UInt8>: Int] = [:]
         var isMultikey = false
         for (position, record) in records.enumerated() {
+            if added.count >= max(limit, Self.buildEntriesMax) {
+                (isDone, lower) = (false, record.key)
+                records.removeSubrange(position...)
+                break
+            }
             let (entries, isSpread) = try index.entries(
                 of: record.document, record: record.key, bytesMax: options.indexEntryBytesMax)
             isMultikey = isMultikey || isSpread

@@ -56,9 +56,14 @@ extension Evaluator {
         }
         // All are read before the first goes: a read that needs the disk puts the request aside while nothing is written.
         let (records, hasMore) = try expiry.records(view, bytesMax: options.proposalBytesMax)
-        for (key, document) in records { try remove(document, record: key, from: collection) }
+        var removed = 0
+        // The next step reads the rest again, so an eighth goes however long that takes.
+        while removed < records.count, removed <= records.count / 8 || !isShareOver {
+            try remove(records[removed].document, record: records[removed].key, from: collection)
+            removed += 1
+        }
         if isBatchFull { closeBatch(nowMilliseconds: context.nowMilliseconds) }
-        return GroupReply(body: ["n": .int32(Int32(records.count)), "more": .bool(hasMore)])
+        return GroupReply(body: ["n": .int32(Int32(removed)), "more": .bool(hasMore || removed < records.count)])
     }
 }
 

@@ -65,8 +65,9 @@ extension Evaluator {
             }
             let isEnough =
                 place - records.startIndex + 1 >= options.documentsChangedAtOnce || isBatchFull
-                || steps - stepsLeft > options.stepsAtOnce
+                || steps - stepsLeft > options.stepsAtOnce || isShareOver
             if isEnough, place + 1 < records.endIndex {
+                if isBounded { keep(matches, of: statement.index) }
                 run.pause(at: statement.index, result)
                 return result
             }

@@ -44,7 +44,9 @@ extension Evaluator {
     /// a new one.
     ///
     /// - Throws: ``QueryError`` 225 (TransactionTooOld).
-    func withFirstPart(_ record: SessionRecord, _ stamp: SessionStamp, _ session: SessionID) throws -> SessionRecord {
+    func withFirstPart(
+        _ record: SessionRecord, of request: GroupRequest, _ stamp: SessionStamp, _ session: SessionID
+    ) throws -> SessionRecord {
         let first = SessionID(stamp)
         guard session != first, let known = try sessionRecord(first) else { return record }
         guard known.transactionNumber <= stamp.transactionNumber else {
@@ -54,7 +56,9 @@ extension Evaluator {
             known.executed.last.map({ $0.upperBound >= GroupRequest.statementsOfPart }) ?? false
         else { return record }
         var record = record
-        record.add(known)
+        for statement in request.statementIDs where record.result(of: statement) == nil {
+            if let result = known.result(of: statement) { record.add(statement, result) }
+        }
         return record
     }
 

@@ -167,7 +167,7 @@ extension Evaluator {
             return run
         }
         let session = SessionID(stamp, part: request.part)
-        let own = try withFirstPart(try beginWrite(stamp, session, context), stamp, session)
+        let own = try withFirstPart(try beginWrite(stamp, session, context), of: request, stamp, session)
         let record = try withAdopted(own, stamp, session, collection, context)
         var run = StatementRun(request, session: session, record: record)
         try requireClaim(of: request, run)
@@ -185,7 +185,14 @@ extension Evaluator {
 
     /// Statements whose documents are looked for together: as many as are carried out before others have their turn.
     /// For those behind them it would have to be done again.
-    func statementsAhead(changing keys: Int) -> Int { options.changeCostAtOnce / (Self.statementCost + keys) + 1 }
+    func statementsAhead(changing keys: Int) -> Int {
+        min(
+            options.changeCostAtOnce / (Self.statementCost + keys) + 1, share == nil ? .max : Self.statementsAheadInTime
+        )
+    }
+
+    /// So many fit into the shortest share that goes by the clock.
+    private static let statementsAheadInTime = 32
 
     /// In mode `cacheOnly`, looks for the documents that the statements name by `_id`: a statement can still be put
     /// aside when an earlier one has written, but that has to commit first.
@@ -234,6 +241,6 @@ extension Evaluator {
             run.flush(into: self)
             closeBatch(nowMilliseconds: context.nowMilliseconds)
         }
-        if hasHadItsShare, !run.isPaused, !run.isStopped, index + 1 < run.count { run.rest(before: index + 1) }
+        if index + 1 < run.count, !run.isPaused, !run.isStopped, hasHadItsShare { run.rest(before: index + 1) }
     }
 }

@@ -96,7 +96,7 @@ extension Evaluator {
                     statement.filter, statement.sort, statement.find.hint, collection, statement.collation,
                     record: statement.find.record, of: index)
                 {
-                    try requireRoom(for: found.document)
+                    try requireRoom(for: found.document.byteCount > document.byteCount ? found.document : document)
                     result.n = 1
                     let known = prepared?.changes[index]
                     let outcome = try replace(
@@ -104,6 +104,7 @@ extension Evaluator {
                     result.nModified = outcome.isModified ? 1 : 0
                 }
                 if result.n == 0, statement.isUpsert {
+                    try requireRoom(for: document)
                     let inserted = try upsert(statement, into: collection, context)
                     result = StatementResult(n: 1, nModified: 0, upserted: inserted["_id"])
                     run.addUpserted(index, inserted["_id"] ?? .null)

@@ -78,6 +78,9 @@ final class Evaluator {
     private var isOneOfMany = false
     /// What the request at hand has written since it was given the loop: about a microsecond for each key and each KiB.
     private var cost = 0
+    /// Bytes of the values among that.
+    private(set) var bytesWritten = 0
+    private(set) var share: WriteShare?
     /// The statements of a request that has had its share and is to go on later.
     var resting: StatementRun?
     /// Whether that is because of a large document; see ``hasRoomForLargeDocument``.
@@ -101,12 +104,10 @@ final class Evaluator {
     var hasRoomForLargeDocument: Bool { !hasMuchUnderWay && engine.writePressure < 0.5 }
 
     func requireRoom(for document: Document) throws {
-        guard document.byteCount >= Self.largeDocumentBytes, isBounded else { return }
+        guard document.byteCount >= WriteShare.largeDocumentBytes, isBounded else { return }
         let isFirst = !othersWaitForRoom || prepared?.waitsForRoom == true
-        if !isFirst || !hasRoomForLargeDocument { throw NoRoomYet() }
+        if !isFirst || !hasRoomForLargeDocument || share?.takesLargeDocument == false { throw NoRoomYet() }
     }
-
-    private static let largeDocumentBytes = 1 << 20
 
     var hasProposal: Bool { !closed.isEmpty || !batch.isEmpty }
 
@@ -132,6 +133,7 @@ final class Evaluator {
     func put(_ key: [UInt8], _ value: ArraySlice<UInt8>) {
         willWrite()
         cost &+= 1 &+ value.count >> 10
+        bytesWritten &+= value.count
         if KeySpace.isRecord(key) { recent.note(key, at: openPosition) }
         batch.put(key, value)
         tip.set(key, value, position: openPosition)
@@ -173,7 +175,22 @@ final class Evaluator {
     static let statementCost = 3
 
     /// Whether the request at hand has done so much that others are to have their turn.
-    var hasHadItsShare: Bool { cost >= options.changeCostAtOnce || meter.isSpent }
+    var hasHadItsShare: Bool { cost >= options.changeCostAtOnce || meter.isSpent || isShareOver }
+
+    /// Whether it has had the time or written the bytes that its caller allows.
+    var isShareOver: Bool {
+        // A few statements are done in any case: to begin a share has its price, too.
+        guard cost >= Self.shareCostMin, let share else { return false }
+        return bytesWritten >= share.bytesMax || share.now() > share.endsAt
+    }
+
+    private static let shareCostMin = 32
+
+    /// Keeps the documents that a statement has found for its next share.
+    func keep(_ matches: Matches, of statement: Int) {
+        if prepared == nil { prepared = PreparedWrite() }
+        prepared?.matches = (statement, matches)
+    }
 
     /// Lets the statement at hand read the disk and take the steps of one that has written.
     func letGoOn() {
@@ -238,7 +255,8 @@ final class Evaluator {
     /// - Throws: ``ReadLimit/Reached`` or `wouldNeedDisk` in mode `cacheOnly`, when nothing was written yet and a read needs
     ///   the disk; ``TooManySteps`` then, when it needs long; ``Unprepared`` when a statement does.
     func evaluate(
-        _ request: GroupRequest, _ context: EvaluationContext, _ mode: ReadMode, _ prepared: PreparedWrite? = nil
+        _ request: GroupRequest, _ context: EvaluationContext, _ mode: ReadMode, _ prepared: PreparedWrite? = nil,
+        share: WriteShare? = nil
     ) throws -> Evaluation {
         self.prepared = prepared
         defer { self.prepared = nil }
@@ -247,6 +265,8 @@ final class Evaluator {
         self.mode = mode
         isOneOfMany = request.documents.count > 8
         cost = 0
+        bytesWritten = 0
+        self.share = share
         resting = nil
         waitsForRoom = false
         limit.setMayUseDisk(mode == .any)

@@ -25,7 +25,7 @@ struct StatementAboutMany: Sendable {
 
 extension GroupRequest {
     /// Whether one of the request's statements is about all documents that match.
-    func isAboutMany(_ statement: Document) -> Bool {
+    package func isAboutMany(_ statement: Document) -> Bool {
         switch operation {
         case .update: statement["multi"]?.isTruthy ?? false
         case .delete: statement["limit"]?.int64Exactly != 1

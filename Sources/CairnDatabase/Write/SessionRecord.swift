@@ -138,7 +138,8 @@ struct SessionRecord: Hashable {
         }
         writer.append(UInt32(results.count))
         // In order, so that the same state has the same bytes.
-        for (statement, result) in results.sorted(by: { $0.key < $1.key }) {
+        for statement in results.keys.sorted() {
+            guard let result = results[statement] else { continue }
             writer.append(statement)
             writer.append(result.n)
             writer.append(result.nModified)

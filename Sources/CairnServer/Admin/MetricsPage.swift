@@ -58,6 +58,11 @@ enum MetricsPage {
         }
         perGroup("cairn_raft_log_bytes", .gauge, "Bytes of log kept for the group.") { "\($0.logBytes)" }
         StorageMetrics(engines: await node.engineStatistics()).append(to: &page)
+        var replaced: UInt64 = 0
+        for loop in node.loops { replaced += await loop.replacedBytes() }
+        page.add(
+            "cairn_storage_replaced_bytes", .gauge,
+            "Bytes of tables that the originals of spread collections keep, for 11 minutes.", replaced)
         return page.text
     }
 }
@@ -72,6 +77,8 @@ extension Node {
 }
 
 extension NodeLoop {
+    fileprivate func replacedBytes() -> UInt64 { groupsInOrder.reduce(0) { $0 + $1.database.replacedBytes } }
+
     fileprivate func engineStatistics() -> [(group: GroupID, statistics: EngineStatistics)] {
         groups.map { ($0.key, $0.value.database.engine.statistics) }
     }

@@ -44,6 +44,7 @@ final class NodeGateway: GroupGateway {
             }
         } else if let peer = peers[target] {
             let bound = NIOLoopBound(completion, eventLoop: loop.eventLoop)
+            loop.assumeIsolated { [request] in $0.largeWritePace.note(request, to: group, $0.clock) }
             let request = PeerRequest(group: group, request: request)
             peer.assumeIsolated {
                 $0.call(request, deadline: deadline) { answer in bound.value(PeerRequest.result(of: answer)) }

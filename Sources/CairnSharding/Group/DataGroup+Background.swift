@@ -33,7 +33,7 @@ extension GroupRequest {
     /// tables everywhere.
     var pauseFactorInBackground: UInt64? {
         switch operation {
-        case .buildIndex: 8
+        case .buildIndex: 12
         case .insert, .adopt: documents.count > 1 && body["background"]?.asBool == true ? 40 : nil
         default: nil
         }

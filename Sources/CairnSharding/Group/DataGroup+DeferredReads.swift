@@ -28,6 +28,8 @@ extension DataGroup {
         }
         if read.isLong {
             readers.runLong({ read.run(isOverdue: isOverdue) }, then: conclude)
+        } else if read.isLookup {
+            readers.runLookup({ read.run(isOverdue: isOverdue) }, then: conclude)
         } else {
             readers.run({ read.run(isOverdue: isOverdue) }, then: conclude)
         }

@@ -37,10 +37,13 @@ extension DataGroup {
             releaseHeld()
             runReads()
             runParked()
+            // Whichever goes first begins a pause for both.
+            if crowdedGoFirst { runCrowded() }
             runUnfinished()
             runCrowded()
             propose()
-        } while !deliveries.isEmpty
+            // A delivery may lead to the next one for long: a pass over thousands of indexes in which nothing expires.
+        } while !deliveries.isEmpty && !clock.isTurnOver
         if announcesCommits {
             announcesCommits = false
             consensus?.announceCommits(of: group)
@@ -101,7 +104,7 @@ extension DataGroup {
     }
 
     /// Whether large writes may go on: not while much of them is on its way, because what others write comes behind it.
-    private var mayGoOn: Bool { !unfinished.isEmpty && !database.hasMuchUnderWay }
+    private var mayGoOn: Bool { !unfinished.isEmpty && !isPausing && !database.hasMuchUnderWay }
 
     /// Whether what waited may go on now. Whatever else the loop has done in this turn, something gets done.
     private func hasTime(since began: UInt64) -> Bool { clock.nanoseconds &- began < Self.flushNanoseconds }
@@ -115,16 +118,18 @@ extension DataGroup {
         let began = clock.nanoseconds
         while count > 0, database.isLeading, mayGoOn, hasTime(since: began), let waiting = unfinished.popFirst() {
             count -= 1
+            crowdedGoFirst = true
             goOn(waiting)
         }
     }
 
-    private var hasRoomForCrowded: Bool { !crowded.isEmpty && database.hasRoomForLargeDocument }
+    private var hasRoomForCrowded: Bool { !crowded.isEmpty && database.hasRoomForLargeDocument && takesLargeDocument }
 
     /// Lets the next large document be written, if there is room.
     private func runCrowded() {
         if database.isLeading, hasRoomForCrowded, let waiting = crowded.popFirst() {
             database.noteWaitForRoom(!crowded.isEmpty)
+            crowdedGoFirst = false
             goOn(waiting)
         }
         // The engine does not say when it has caught up.
@@ -215,6 +220,9 @@ extension DataGroup {
                 // What was taken is lost to the tip, so the tip is lost. Nothing of it was appended; what went before is
                 // under way and may commit.
                 return dropTip("the log did not take an entry: \(error)")
+            }
+            if proposal.payload.count >= WriteShare.largeDocumentBytes {
+                largeEntry = (lastProposed, clock.nanoseconds &+ Self.followerPatienceNanoseconds)
             }
             inFlight.append((proposal.position, proposal.payload.count))
             bytesInFlight += proposal.payload.count

@@ -55,6 +55,8 @@ public final class DataGroup {
     var unfinished: Deque<Waiting> = []
     /// Writes of large documents that wait until there is room for one, in the order of their arrival.
     var crowded: Deque<Waiting> = []
+    /// Whether it is their turn, and not that of the unfinished ones.
+    var crowdedGoFirst = false
     /// Whether they will be looked at again though nothing else happens here.
     var looksForRoom = false
     /// Reads that wait for an index to be applied.
@@ -76,6 +78,13 @@ public final class DataGroup {
     private var slowReads: [CollectionID: UInt64] = [:]
     /// Of work that goes over whole collections.
     let backgroundPace: BackgroundPace
+    let largeWritePace: LargeWritePace
+    /// Whether large writes wait for the end of a pause.
+    var isPausing = false
+    /// The last entry with a large document, and until when followers are waited for that lack it.
+    var largeEntry: (index: LogIndex, until: UInt64)?
+    /// The clock as evaluations are lent it; made once, because each write needs it.
+    let readClock: () -> UInt64
     /// Of the indexes whose routers are gone.
     var indexBuilds = IndexBuilds()
     /// Reads that wait for more of a capped collection.
@@ -104,6 +113,8 @@ public final class DataGroup {
         var prepared: PreparedWrite?
         /// Whether nobody waits for the answer any more.
         var isInterrupted = false
+        /// Whether it counts among the loop's large writes.
+        var isLarge = false
 
         init(
             _ request: GroupRequest, _ now: UInt64, _ completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
@@ -131,13 +142,14 @@ public final class DataGroup {
     ///   - readers: where reads go that have to wait; without, they are waited for.
     ///   - options: ``GroupDatabaseOptions/cursorSeed`` of `databaseOptions` must be random.
     ///   - backgroundPace: one for all groups of a loop.
+    ///   - largeWritePace: likewise.
     ///   - openEngine: opens the tablet in the directory it is given; called again after a snapshot was installed.
     /// - Throws: what the engine or the file system say, unless it is that the tablet is damaged (``damage``).
     public init(
         group: GroupID, node: NodeID, directory: String, fileSystem: any FileSystem, clock: any RouterClock,
         readers: (any ReaderPool)? = nil, options: DataGroupOptions = DataGroupOptions(),
         databaseOptions: GroupDatabaseOptions = GroupDatabaseOptions(),
-        backgroundPace: BackgroundPace = BackgroundPace(),
+        backgroundPace: BackgroundPace = BackgroundPace(), largeWritePace: LargeWritePace = LargeWritePace(),
         openEngine: @escaping (String) throws -> Engine
     ) throws {
         self.group = group
@@ -148,6 +160,8 @@ public final class DataGroup {
         self.readers = readers
         self.options = options
         self.backgroundPace = backgroundPace
+        self.largeWritePace = largeWritePace
+        readClock = { clock.nanoseconds }
         self.openEngine = openEngine
         let tablet = try TabletDirectory.current(in: directory, fileSystem)
         try TabletDirectory.removeOthers(than: tablet, in: directory, fileSystem)
@@ -198,6 +212,7 @@ public final class DataGroup {
     /// Starts a request. `completion` is called exactly once, before this returns or in a later ``flush()``.
     public func execute(_ request: GroupRequest, completion: @escaping (Result<GroupReply, GroupFailure>) -> Void) {
         if request.operation == .buildIndex { noteIndexBuild(request) }
+        largeWritePace.note(request, to: group, clock)
         carryOut(request, completion: completion)
     }
 
@@ -350,8 +365,9 @@ public final class DataGroup {
         }
         let began = clock.nanoseconds
         let evaluation = database.evaluate(
-            waiting.request, context, mode: mode ?? readMode, prepared: waiting.prepared)
-        noteWork(on: waiting.request, from: began)
+            waiting.request, context, mode: mode ?? readMode, prepared: waiting.prepared,
+            share: share(beginningAt: began))
+        noteShare(of: waiting, evaluation, from: began, to: noteWork(on: waiting.request, from: began))
         if evaluation.wrote {
             // A share of a large request is an entry of its own.
             if case .unfinished = evaluation.outcome {
@@ -442,6 +458,7 @@ public final class DataGroup {
     }
 
     func finish(_ waiting: Waiting, _ result: Result<GroupReply, GroupFailure>) {
+        if waiting.isLarge { largeWritePace.underWay -= 1 }
         waitingCount -= 1
         waitingBytes -= waiting.byteCount
         waiting.completion(result)

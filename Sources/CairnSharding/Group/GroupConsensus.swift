@@ -9,6 +9,9 @@ public protocol GroupConsensus: AnyObject {
     /// Batches of the node's log, of all groups, that are on their way to the disk.
     var logBatchesInFlight: Int { get }
 
+    /// Whether a follower that takes entries still lacks this one.
+    func isUnderWay(_ entry: LogIndex, in group: GroupID) -> Bool
+
     /// Which writes may be taken, as far as the nodes' disk space goes.
     func room(for group: GroupID) -> WriteRoom
 
@@ -32,6 +35,9 @@ public protocol GroupConsensus: AnyObject {
 }
 
 extension GroupConsensus {
+    /// Without followers nothing is on its way to them.
+    public func isUnderWay(_ entry: LogIndex, in group: GroupID) -> Bool { false }
+
     /// Where groups do not fall silent there is nothing to do.
     public func seekLeader(of group: GroupID) {}
 

@@ -12,6 +12,11 @@ public protocol ReaderPool: AnyObject {
     func runLong<Outcome: Sendable>(
         _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void)
 
+    /// As ``run(_:then:)``, for the blocks of one document: kept apart, so that it does not wait behind searches that
+    /// have yet to turn out long.
+    func runLookup<Outcome: Sendable>(
+        _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void)
+
     /// Whether the caller's loop has so much to read that the next query had better run here. To be asked once for each query.
     func takesOver() -> Bool
 
@@ -21,6 +26,12 @@ public protocol ReaderPool: AnyObject {
 
 extension ReaderPool {
     public func runLong<Outcome: Sendable>(
+        _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
+    ) {
+        run(work, then: completion)
+    }
+
+    public func runLookup<Outcome: Sendable>(
         _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
     ) {
         run(work, then: completion)

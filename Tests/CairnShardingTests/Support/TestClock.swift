@@ -2,7 +2,13 @@ import CairnSharding
 
 /// Time that stands still until a test moves it.
 final class TestClock: RouterClock {
-    private(set) var nanoseconds: UInt64 = 1_000_000_000
+    private var now: UInt64 = 1_000_000_000
+    /// What passes with each look at the clock: the time that work takes.
+    var nanosecondsOfReading: UInt64 = 0
+    var nanoseconds: UInt64 {
+        now += nanosecondsOfReading
+        return now
+    }
     private var timers: [(at: UInt64, order: Int, work: () -> Void)] = []
     private var order = 0
 
@@ -23,12 +29,12 @@ final class TestClock: RouterClock {
             )
         else { return false }
         let timer = timers.remove(at: index)
-        nanoseconds = max(nanoseconds, timer.at)
+        now = max(now, timer.at)
         timer.work()
         return true
     }
 
     func advance(nanoseconds delay: UInt64) {
-        nanoseconds += delay
+        now += delay
     }
 }

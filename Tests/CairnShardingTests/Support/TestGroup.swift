@@ -28,19 +28,23 @@ final class TestGroup: GroupConsensus {
     var refusesProposals = false
     /// Whether entries commit; off, everything stays under way.
     var commits = true
+    /// Whether a follower that the majority does not need lacks the entries.
+    var hasSlowFollower = false
     /// How many more commit before that ends.
     var commitsLeft = Int.max
     /// Entries that the log has been given.
     private(set) var proposals = 0
 
-    init(_ id: GroupID, node: NodeID, clock: TestClock, disk: SimulatedFileSystem) throws {
+    init(_ id: GroupID, node: NodeID, clock: TestClock, disk: SimulatedFileSystem, cutsEarly: Bool = true) throws {
         self.id = id
         self.node = node
         var databaseOptions = GroupDatabaseOptions()
         // So few that most reads of several documents are deferred.
         databaseOptions.documentsReadAtOnce = 2
-        databaseOptions.documentsChangedAtOnce = 20
-        databaseOptions.changeCostAtOnce = 40
+        if cutsEarly {
+            databaseOptions.documentsChangedAtOnce = 20
+            databaseOptions.changeCostAtOnce = 40
+        }
         databaseOptions.cursorSeed = UInt64(id.rawValue) &* 0x9E37_79B9
         let background = background
         openEngine = { directory in
@@ -94,6 +98,8 @@ final class TestGroup: GroupConsensus {
         uncommitted.append(Entry(term: term, index: last, kind: .normal, payload: payload[...]))
         return LogPosition(term: term, index: last)
     }
+
+    func isUnderWay(_ entry: LogIndex, in group: GroupID) -> Bool { hasSlowFollower }
 
     func room(for group: GroupID) -> WriteRoom { room }
 

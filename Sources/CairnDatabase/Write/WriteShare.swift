@@ -1,0 +1,21 @@
+/// How much of the loop one evaluation of a write may have before it leaves the rest for later.
+///
+/// What a statement costs cannot be told from its text: it depends on the document, the indexes and the cache. So the
+/// caller lends its clock. Without one, or where time stands still, ``GroupDatabaseOptions/changeCostAtOnce`` decides.
+public struct WriteShare {
+    let now: () -> UInt64
+    let endsAt: UInt64
+    /// Of the values that it writes.
+    let bytesMax: Int
+    /// Whether a document of ``largeDocumentBytes`` or more may be written now.
+    let takesLargeDocument: Bool
+
+    public static let largeDocumentBytes = 1 << 20
+
+    public init(now: @escaping () -> UInt64, endsAt: UInt64, bytesMax: Int = .max, takesLargeDocument: Bool = true) {
+        self.now = now
+        self.endsAt = endsAt
+        self.bytesMax = bytesMax
+        self.takesLargeDocument = takesLargeDocument
+    }
+}

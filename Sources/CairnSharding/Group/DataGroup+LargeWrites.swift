@@ -1,0 +1,59 @@
+import CairnBSON
+import CairnDatabase
+import CairnRaft
+import CairnReplication
+
+// What a large write may do at a time, and when it may go on; see `LargeWritePace`.
+extension DataGroup {
+    /// For so long a large entry is waited for on its way to a follower that the majority does not need.
+    static let followerPatienceNanoseconds: UInt64 = 500_000_000
+
+    /// Nil for the meta group: its writes are small, and some rely on being one entry.
+    func share(beginningAt now: UInt64) -> WriteShare? {
+        guard group != .meta else { return nil }
+        let isShort = largeWritePace.hasBystander(at: now)
+        return WriteShare(
+            now: readClock,
+            endsAt: now &+ (isShort ? LargeWritePace.shortShareNanoseconds : LargeWritePace.shareNanoseconds),
+            bytesMax: isShort ? LargeWritePace.shortShareBytes : .max, takesLargeDocument: takesLargeDocument)
+    }
+
+    /// Whether the followers have the last large document. If only the majority were waited for, documents would queue
+    /// up on the connection to the slowest one, and with them the heartbeats of all groups.
+    var takesLargeDocument: Bool {
+        guard !isPausing else { return false }
+        guard let (index, until) = largeEntry else { return true }
+        if clock.nanoseconds < until, consensus?.isUnderWay(index, in: group) == true { return false }
+        largeEntry = nil
+        return true
+    }
+
+    /// Has the group's large writes pause if this was a share of one, and somebody else is at work.
+    func noteShare(of waiting: Waiting, _ evaluation: Evaluation, from began: UInt64, to ended: UInt64) {
+        let bytes = evaluation.wrote ? database.bytesOfLastShare : 0
+        if !waiting.isLarge {
+            let isCut = if case .unfinished = evaluation.outcome { true } else { false }
+            let isLong = waiting.request.documents.count > 1 && ended &- began > LargeWritePace.shortShareNanoseconds
+            guard isCut || isLong || bytes > LargeWritePace.shortShareBytes else { return }
+            waiting.isLarge = true
+            largeWritePace.underWay += 1
+        }
+        // A pause is not made longer, or writes that keep coming would starve those that wait.
+        guard !isPausing else { return }
+        guard !waiting.request.isForCopy else { return }
+        let groups = database.descriptor(of: waiting.request.collection)?.chunks.count ?? 1
+        guard let end = largeWritePace.pause(afterShareFrom: began, to: ended, bytes: bytes, groups: groups),
+            end > ended
+        else { return }
+        isPausing = true
+        clock.schedule(afterNanoseconds: end - ended) { [weak self] in
+            self?.isPausing = false
+            self?.flush()
+        }
+    }
+}
+
+extension GroupRequest {
+    /// Whether it fills a collection's copy, which has a pace of its own, or has to catch up with clients.
+    fileprivate var isForCopy: Bool { body["background"] != nil }
+}

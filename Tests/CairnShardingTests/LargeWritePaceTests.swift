@@ -1,0 +1,120 @@
+import CairnBSON
+import CairnDatabase
+import CairnRaft
+import CairnReplication
+import CairnSimulator
+import CairnTestSupport
+import Testing
+
+@testable import CairnSharding
+
+/// Large writes are cut by the clock, and pause while somebody else asks for little.
+@Suite final class LargeWritePaceTests {
+    private let clock = TestClock()
+    private let group: TestGroup
+    private let descriptor = CollectionDescriptor(
+        id: CollectionID(100), uuid: Array(0..<16), database: "d", name: "c", placement: .single,
+        chunks: [Chunk(.all, group: 1)])
+    private var sessions: UInt64 = 0
+    /// The `n` of each write that was answered, in the order of the answers.
+    private var answers: [Int64] = []
+
+    init() throws {
+        group = try TestGroup(
+            GroupID(1), node: NodeID(rawValue: 1), clock: clock, disk: SimulatedFileSystem(seed: 1), cutsEarly: false)
+        try group.becomeLeader()
+        let request = GroupRequest(.installDescriptor, collection: descriptor.id, epoch: 1, body: descriptor.document)
+        group.replica.execute(request) { _ in }
+        try group.settle()
+        clock.nanosecondsOfReading = 50_000
+    }
+
+    private func write(_ operation: GroupOperation, _ documents: [Document]) {
+        sessions += 1
+        let stamp = SessionStamp(sessionHigh: 1, sessionLow: sessions, transactionNumber: 1)
+        group.replica.execute(
+            GroupRequest(operation, collection: descriptor.id, epoch: 1, session: stamp, documents: documents)
+        ) { self.answers.append((try? $0.get())?.body["n"]?.int64Exactly ?? -1) }
+    }
+
+    private func insert(_ ids: Range<Int>) { write(.insert, ids.map { ["_id": Value($0), "v": 0] }) }
+
+    private func finish() throws {
+        repeat { try group.settle() } while clock.advanceToNextTimer()
+    }
+
+    @Test func F01_aloneALargeWriteIsCutByTheClockAndNeverPauses() throws {
+        // What its own client asked for before is no bystander.
+        insert(0..<1)
+        try group.settle()
+        let before = group.proposals
+        insert(1..<401)
+        try group.settle()
+        #expect(answers == [1, 400])
+        #expect((4...8).contains(group.proposals - before))
+    }
+
+    @Test func F01_besideSmallRequestsSharesAreShortAndPauseWhileThoseGoOn() throws {
+        let before = group.proposals
+        insert(0..<400)
+        for id in 400..<402 {
+            insert(id..<id + 1)
+            try group.settle()
+        }
+        #expect(answers == [1, 1])
+        try finish()
+        #expect(answers == [1, 1, 400])
+        #expect(group.proposals - before > 12)
+        #expect(group.replica.largeWritePace.underWay == 0)
+    }
+
+    @Test func F03_aStatementThatIsCutByTheClockChangesEachDocumentOnce() throws {
+        insert(0..<400)
+        try finish()
+        let before = group.proposals
+        write(.update, [["q": [:], "u": ["$inc": ["v": 1]], "multi": true]])
+        try finish()
+        #expect(group.proposals - before > 3)
+        write(.delete, [["q": ["v": 1], "limit": 0]])
+        try finish()
+        #expect(answers == [400, 400, 400])
+    }
+
+    @Test func aWriteThatPausesHearsOfTheLossOfOffice() throws {
+        insert(0..<400)
+        insert(400..<401)
+        try group.settle()
+        try group.loseOffice(losingEntries: true)
+        #expect(answers == [1, -1])
+        #expect(group.replica.largeWritePace.underWay == 0)
+    }
+
+    @Test(arguments: [true, false])
+    func F02_aLargeDocumentWaitsUntilEveryFollowerHasTheLastOneButNotForEver(catchesUp: Bool) throws {
+        var random = SeededGenerator(seed: 2)
+        let noise = Value.binary(Binary(random.bytes(WriteShare.largeDocumentBytes)))
+        group.hasSlowFollower = true
+        let began = clock.nanoseconds
+        for id in 0..<2 {
+            write(.insert, [["_id": Value(id), "noise": noise]])
+            try group.settle()
+        }
+        #expect(answers == [1])
+        group.hasSlowFollower = !catchesUp
+        try finish()
+        #expect(answers == [1, 1])
+        #expect((clock.nanoseconds - began < DataGroup.followerPatienceNanoseconds) == catchesUp)
+    }
+
+    @Test func pausesOfGroupsFollowEachOtherAndHaveABound() {
+        let pace = LargeWritePace()
+        pace.underWay = 1
+        pace.note(GroupRequest(.find, collection: descriptor.id), to: GroupID(1), clock)
+        let now = clock.nanoseconds
+        #expect(pace.pause(afterShareFrom: now - 1_000, to: now, bytes: 0, groups: 1) == now + 1_000)
+        #expect(pace.pause(afterShareFrom: now - 1_000, to: now, bytes: 0, groups: 3) == now + 4_000)
+        let longest = pace.pause(afterShareFrom: now, to: now, bytes: 1 << 30, groups: 1)
+        #expect(longest == now + LargeWritePace.pauseNanosecondsMax)
+        #expect(!pace.hasBystander(at: now + LargeWritePace.bystanderNanoseconds))
+    }
+}
