@@ -351,6 +351,14 @@ public final class GroupDatabase {
         return found
     }
 
+    /// Bytes of a collection's documents; nil where memory does not have the number, as it has after any write.
+    public func documentBytes(of collection: CollectionID) -> UInt64? {
+        guard let era = totalsTrust.era,
+            case .value(let value?)? = try? engine.getCached(CollectionTotals.key(collection))
+        else { return nil }
+        return (try? CollectionTotals(decoding: value, era: era)).map { UInt64(clamping: $0.bytes) }
+    }
+
     /// Bytes of the tables that belong to collections whose copies have taken their places. They stay for open cursors.
     public var replacedBytes: UInt64 {
         catalog.collections.values.reduce(0) { $0 + ($1.owned.isEmpty ? engine.estimateTableBytes(of: $1.id) : 0) }

@@ -1,3 +1,5 @@
+import CairnDatabase
+import CairnReplication
 import CairnSharding
 import Logging
 
@@ -12,8 +14,10 @@ extension NodeLoop {
     /// One so many times as large as it may be is spread all the same.
     private static let patienceFactor: UInt64 = 16
 
-    private func isBeingLoaded(_ bytes: UInt64, before: UInt64, _ limit: UInt64) -> Bool {
-        bytes >= before + Self.loadBytes && bytes / Self.patienceFactor < limit
+    /// What tells whether a collection is being loaded: its documents. Its tables grow by leaps, and shrink when they
+    /// are merged and compressed.
+    private func loadedBytes(of collection: CollectionDescriptor) -> UInt64? {
+        collection.groups.first.flatMap { groups[GroupID($0)] }?.database.documentBytes(of: collection.id)
     }
 
     /// Spreads the collections that have outgrown their groups, of those that are led here, one after the other. To be called every second.
@@ -26,10 +30,13 @@ extension NodeLoop {
         // For a while there are two of each, one of them in all groups.
         let room = host.space.freeBytes - min(host.space.freeBytes, host.space.reserveBytes)
         let large = groupsInOrder.flatMap { $0.outgrown(limit) }
-        let sizes = Dictionary(large.map { ($0.collection.id, $0.bytes) }, uniquingKeysWith: max)
+        let sizes = Dictionary(
+            large.map { ($0.collection.id, loadedBytes(of: $0.collection) ?? $0.bytes) }, uniquingKeysWith: max)
         defer { outgrownSizes = sizes }
         let outgrown = large.filter { collection, bytes in
-            room / 3 > bytes && !isBeingLoaded(bytes, before: outgrownSizes[collection.id] ?? 0, limit)
+            let isBeingLoaded =
+                sizes[collection.id, default: 0] >= outgrownSizes[collection.id, default: 0] + Self.loadBytes
+            return room / 3 > bytes && (!isBeingLoaded || bytes / Self.patienceFactor >= limit)
         }
         guard !outgrown.isEmpty else { return }
         looksForOutgrownAt = .max

@@ -14,7 +14,7 @@ private func withNode(_ body: (String) async throws -> Void) async throws {
     var attempt = 0
     while true {
         attempt += 1
-        let port = Int.random(in: 20_000...50_000)
+        let port = Int.random(in: 20_000...31_000)
         var configuration = NodeConfiguration(standaloneIn: directory.path, port: port)
         configuration.heartbeatMilliseconds = 50
         configuration.electionTimeoutMilliseconds = 300
@@ -196,7 +196,7 @@ private struct Stone: Codable, Equatable, Sendable {
         let directory = FileManager.default.temporaryDirectory.appendingPathComponent("cairn-\(UUID().uuidString)")
         defer { try? FileManager.default.removeItem(at: directory) }
         for life in 0..<3 {
-            let port = Int.random(in: 20_000...50_000)
+            let port = Int.random(in: 20_000...31_000)
             var logger = Logger(label: "test")
             logger.logLevel = .error
             let node = Node(

@@ -80,6 +80,15 @@ import Testing
         #expect(answers == [400, 400, 400])
     }
 
+    @Test func F12_aLoadShowsInTheDocumentsBeforeAnyTableHasGrown() throws {
+        insert(0..<400)
+        try finish()
+        let database = group.replica.database
+        let each = (["_id": Value(0), "v": 0] as Document).byteCount
+        #expect(database.documentBytes(of: descriptor.id) == UInt64(400 * each))
+        #expect(database.collections(largerThan: 100).isEmpty)
+    }
+
     @Test func aWriteThatPausesHearsOfTheLossOfOffice() throws {
         insert(0..<400)
         insert(400..<401)

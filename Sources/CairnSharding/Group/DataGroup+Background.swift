@@ -6,7 +6,7 @@ extension DataGroup {
     func notePace(of request: GroupRequest, from began: UInt64, to ended: UInt64) {
         if let pauseFactor = request.pauseFactorInBackground {
             backgroundPace.noteStep(from: began, to: ended, pauseFactor: pauseFactor)
-        } else if request.operation.isClients {
+        } else if request.operation.isClients, group != .meta {
             backgroundPace.noteClient(at: began)
         }
     }
