@@ -35,11 +35,11 @@ def free_base_port():
     raise RuntimeError("no free ports")
 
 
-def raw_command(address, command):
+def raw_command(address, command, seconds=20):
     """Sends one command as OP_MSG over a connection of its own and returns the reply."""
     host, port = address.split(":")
     body = bson.encode(command)
-    with socket.create_connection((host, int(port)), timeout=20) as connection:
+    with socket.create_connection((host, int(port)), timeout=seconds) as connection:
         connection.sendall(struct.pack("<iiiiI", 21 + len(body), 1, 0, 2013, 0) + b"\0" + body)
         reply = b""
         while len(reply) < 4 or len(reply) < struct.unpack("<i", reply[:4])[0]:
@@ -49,9 +49,13 @@ def raw_command(address, command):
     return bson.decode(reply[21:])
 
 
+# Holds the nodes to what is promised, and not to what a busy machine of two cores allows.
+STRICT = os.environ.get("CAIRN_STRICT") == "1"
 # Work of an event loop that a test may not cause. Nodes log what takes 100 ms; on machines that also run the clients of
 # a test, and with the largest documents, it is more at times.
-HELD_MILLISECONDS_MAX = int(os.environ.get("CAIRN_HELD_MILLISECONDS_MAX", "3000"))
+HELD_MILLISECONDS_MAX = int(os.environ.get("CAIRN_HELD_MILLISECONDS_MAX", "100" if STRICT else "3000"))
+# Test -> the longest of the turns that its nodes have logged.
+LONGEST_TURNS = {}
 
 
 def worked_milliseconds(line):
@@ -183,7 +187,8 @@ class Cluster:
 
 @pytest.fixture(scope="session")
 def shared_cluster():
-    cluster = Cluster()
+    """Its nodes have two event loops, those of most other clusters one; CAIRN_NODE_EVENT_LOOPS decides for all."""
+    cluster = Cluster(environment={"CAIRN_NODE_EVENT_LOOPS": os.environ.get("CAIRN_NODE_EVENT_LOOPS", "2")})
     try:
         yield cluster.up()
     finally:
@@ -208,11 +213,20 @@ def cluster(shared_cluster):
 
 
 @pytest.fixture(autouse=True)
-def nothing_holds_a_node():
+def nothing_holds_a_node(request):
     """No test's requests may keep a node from its other clients, nor from its peers."""
     yield
-    held = [line for cluster in list(Cluster.all) for line in cluster.long_turns() if worked_milliseconds(line) > HELD_MILLISECONDS_MAX]
+    lines = [line for cluster in list(Cluster.all) for line in cluster.long_turns()]
+    if lines:
+        LONGEST_TURNS[request.node.name] = max(lines, key=worked_milliseconds)
+    held = [line for line in lines if worked_milliseconds(line) > HELD_MILLISECONDS_MAX]
     assert not held, "\n".join(held)
+
+
+def pytest_terminal_summary(terminalreporter):
+    """Names what held a node for too short a time to fail its test."""
+    for test, line in LONGEST_TURNS.items():
+        terminalreporter.write_line(f"held for {worked_milliseconds(line)} ms in {test}: {line[:400]}")
 
 
 @pytest.fixture(autouse=True)

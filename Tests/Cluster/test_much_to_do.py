@@ -13,9 +13,11 @@ import itertools
 import json
 import os
 import pathlib
+import random
 import re
 import select
 import socket
+import statistics
 import subprocess
 import sys
 import time
@@ -23,10 +25,11 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from bson import Binary, Int64
+from conftest import STRICT, raw_command
 from pymongo import DeleteOne, IndexModel, InsertOne, MongoClient, UpdateOne
-from pymongo.errors import OperationFailure, PyMongoError
+from pymongo.errors import BulkWriteError, OperationFailure, PyMongoError
 
-STRICT = os.environ.get("CAIRN_STRICT") == "1"
 FULL = os.environ.get("CAIRN_FULL") == "1"
 # Nobody waits longer than this for a single document, in seconds; and of a hundred calls 99 take no longer than that.
 LONGEST_WAIT = 0.25 if STRICT else 2.0
@@ -233,14 +236,55 @@ def test_F01_a_bulk_write_of_everything(beside, db):
     assert db.documents.count_documents({"v": 1}) == 3 * count
 
 
+@pytest.mark.parametrize("placement", ["single", "spread"])
+def test_F01_a_bulk_write_of_which_every_statement_fails(beside, db, placement):
+    db.command("create", "documents", placement=placement)
+    # With all their messages and keys the errors would be more than an answer may have.
+    documents = [{"_id": f"{n:0200}"} for n in range(STATEMENTS)]
+    db.documents.insert_many(documents)
+    with beside.bystander(f"{STATEMENTS} duplicates, {placement}"), pytest.raises(BulkWriteError) as refused:
+        db.documents.insert_many(documents, ordered=False)
+    errors = refused.value.details["writeErrors"]
+    assert [(error["index"], error["code"]) for error in errors] == [(n, 11000) for n in range(STATEMENTS)]
+    assert errors[1_000]["keyValue"] == documents[1_000]
+    assert errors[-1]["errmsg"] == ""
+
+
+def test_F01_updates_in_a_collection_that_is_not_there(beside, db):
+    statements = [UpdateOne({"_id": n}, {"$inc": {"v": 1}}) for n in range(STATEMENTS)]
+    with beside.bystander(f"{STATEMENTS} updates of nothing"):
+        assert db.nothing.bulk_write(statements).matched_count == 0
+
+
+@pytest.mark.parametrize("placement", ["single", "spread"])
+@pytest.mark.parametrize("ordered", [False, True])
+def test_F01_the_command_bulkWrite_with_kinds_by_turns_happens_once(beside, db, ordered, placement):
+    # In order each statement waits for the commit of the one before it.
+    count = (size(2_400, 100_000) if ordered else STATEMENTS) // 2
+    db.command("create", "documents", placement=placement)
+    operations = [operation for n in range(count) for operation in (
+        {"insert": 0, "document": {"_id": n, "v": 1}},
+        {"update": 0, "filter": {"_id": count + n}, "updateMods": {"$inc": {"v": 1}}, "upsert": True})]
+    command = {"bulkWrite": 1, "ops": operations, "nsInfo": [{"ns": "much.documents"}], "ordered": ordered,
+               "lsid": {"id": Binary(os.urandom(16), 4)}, "txnNumber": Int64(1), "$db": "admin"}
+    with beside.bystander(f"bulkWrite of {2 * count}, {'in' if ordered else 'without'} order, {placement}, twice"):
+        for address in beside.cluster.addresses[:2]:
+            reply = raw_command(address, command, seconds=900)
+            assert (reply["nErrors"], reply["nInserted"], reply["nUpserted"]) == (0, count, count)
+            assert [result["idx"] for result in reply["cursor"]["firstBatch"]] == list(range(2 * count))
+    assert db.documents.count_documents({"v": 1}) == 2 * count
+
+
 def test_F02_messages_of_48_mb_from_several_clients(beside, db):
     senders, rounds = size(3, 8), size(1, 3)
+    # Like pictures and archives it does not compress: logs and peers get all of it.
+    noise = random.Random(2).randbytes(NEARLY_16_MIB)
 
     def send(number):
         with MongoClient(beside.cluster.uri) as client:
             for turn in range(rounds):
                 client.much.large.insert_many([
-                    {"_id": f"{number}/{turn}/{part}", "n": number, "text": bytes(NEARLY_16_MIB)} for part in range(3)])
+                    {"_id": f"{number}/{turn}/{part}", "n": number, "text": noise} for part in range(3)])
 
     with beside.bystander(f"{senders * rounds} messages of 48 MB"):
         at_once(senders, send)
@@ -294,17 +338,19 @@ def test_F04_long_lists(beside, db):
 
 
 def test_F05_many_names(beside, db):
-    count, databases = size(100, 10_000), size(20, 1_000)
+    count, databases = size(1_200, 10_000), size(20, 1_000)
     with beside.bystander(f"{count} collections and {databases} databases"):
         for number in range(count):
-            db.create_collection(f"collection{number}")
+            db[f"collection{number}"].insert_one({})
         for number in range(databases):
             beside.client[f"much{number}"].stones.insert_one({})
         assert len(db.list_collection_names()) == count
+        assert db.command("dbStats")["objects"] == count
         assert sum(name.startswith("much") for name in beside.client.list_database_names()) == databases + 1
         for number in range(databases):
             beside.client.drop_database(f"much{number}")
         beside.client.drop_database("much")
+    assert db.list_collection_names() == []
 
 
 def test_F05_many_indexes(beside, db):
@@ -314,6 +360,9 @@ def test_F05_many_indexes(beside, db):
     with beside.bystander(f"{count} documents into 64 indexes"):
         db.documents.insert_many(documents)
     assert db.documents.count_documents({"f1": {"$gte": 0}}) == count
+    with beside.bystander(f"half of {count} documents out of 64 indexes, which are dropped"):
+        assert db.documents.delete_many({"f1": {"$lt": count // 2}}).deleted_count == count // 2
+        db.documents.drop_indexes()
 
 
 def test_F06_changes_of_schema(beside, db):
@@ -370,7 +419,7 @@ def test_F08_a_thundering_herd(beside, db):
     if FULL:
         beside.cluster.run("down")
         beside.cluster.run("up")
-        time.sleep(6)
+        beside.is_settled = False
     addresses = itertools.cycle(beside.cluster.addresses)
     with beside.bystander(f"{count} connections at once"), contextlib.ExitStack() as stack:
         herd = [ask_without_reading(next(addresses), {"hello": 1}) for _ in range(count)]
@@ -478,6 +527,25 @@ def test_F12_the_day_after_a_bulk_load(beside, db):
         at_once(3, work)
     assert db.documents.count_documents({"v": 1}) == count
     assert db.documents.count_documents({"n": {"$gte": 0}}) == count
+
+
+def test_a_query_over_several_groups_does_not_wait_for_a_heartbeat_after_a_write(db):
+    db.command("create", "documents", placement="spread")
+    db.documents.create_index("n")
+    fill(db.documents, 1_000)
+
+    def query(after_write, n):
+        if after_write:
+            db.documents.update_one({"_id": n}, {"$inc": {"v": 1}})
+        began = time.perf_counter()
+        found = db.documents.find({"n": {"$gte": n}}).sort("n").limit(5).to_list()
+        took = time.perf_counter() - began
+        assert found[0]["v"] == after_write
+        return took
+
+    quiet, written = (statistics.median(query(after_write, n) for n in range(300)) for after_write in (False, True))
+    print(f"a query over six groups: {quiet * 1e3:.2f} ms, after a write {written * 1e3:.2f} ms")
+    assert written - quiet < (0.001 if STRICT else 0.010)
 
 
 def test_F01_a_bulk_write_whose_leader_is_killed_happens_once(beside, db):

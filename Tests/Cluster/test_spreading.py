@@ -1,6 +1,8 @@
 """Collections begin whole in one group, and are spread over all of them once they are large."""
 
+import re
 import threading
+import urllib.request
 
 import pytest
 from pymongo.errors import OperationFailure
@@ -66,6 +68,9 @@ def test_a_collection_that_grows_is_spread_while_clients_use_it(growing):
     # What was open before goes on.
     seen += [document["_id"] for document in cursor]
     assert sorted(seen) == list(range(500))
+    # The original stays for that, and its room is shown.
+    pages = [urllib.request.urlopen(f"http://127.0.0.1:{growing.base + 1000 + n}/metrics").read() for n in range(3)]
+    assert sum(int(re.search(rb"\ncairn_storage_replaced_bytes (\d+)", page)[1]) for page in pages) > 0
     assert stones.count_documents({}) == count[0]
     # Each round changes those that it finds.
     assert rounds[0] > 0
