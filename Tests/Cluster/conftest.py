@@ -53,7 +53,7 @@ def raw_command(address, command, seconds=20):
 STRICT = os.environ.get("CAIRN_STRICT") == "1"
 # Work of an event loop that a test may not cause. Nodes log what takes 100 ms; on machines that also run the clients of
 # a test, and with the largest documents, it is more at times.
-HELD_MILLISECONDS_MAX = int(os.environ.get("CAIRN_HELD_MILLISECONDS_MAX", "100" if STRICT else "3000"))
+HELD_MILLISECONDS_MAX = int(os.environ.get("CAIRN_HELD_MILLISECONDS_MAX", "100" if STRICT else "1500"))
 # Test -> the longest of the turns that its nodes have logged.
 LONGEST_TURNS = {}
 
