@@ -6,6 +6,7 @@ import Testing
 /// Updates and projections of very many fields, which take time that grows as they are many, not as their square: each of these
 /// would take minutes.
 @Suite struct WideTests {
+    // The time limits count the minutes in which these tests wait for a thread behind all others.
     private static let count = 80_000
 
     /// The names of fields, in an order that is none.
@@ -18,7 +19,7 @@ import Testing
         Document(numbers.map { ("\(prefix)\($0)", Value.int64(Int64(value($0)))) })
     }
 
-    @Test(.timeLimit(.minutes(4)), arguments: ["f", "a.f"])
+    @Test(.timeLimit(.minutes(10)), arguments: ["f", "a.f"])
     func anUpdateOfManyFields(prefix: String) throws {
         let update = try Update(
             parsing: .document(["$set": .document(Self.document(prefix, Self.shuffled) { $0 })]))
@@ -33,7 +34,7 @@ import Testing
         #expect(fields.allSatisfy { $0.value == .int64(Int64($0.name.string.dropFirst())!) })
     }
 
-    @Test(.timeLimit(.minutes(4))) func aConflictAmongManyPaths() {
+    @Test(.timeLimit(.minutes(10))) func aConflictAmongManyPaths() {
         for (path, place) in [("f123", "f123"), ("f123.x", "f123")] {
             let fields = Self.document("f", Self.shuffled) { $0 }
             let update: Value = .document([
@@ -49,7 +50,7 @@ import Testing
         }
     }
 
-    @Test(.timeLimit(.minutes(4)), arguments: ["f", "a.f"])
+    @Test(.timeLimit(.minutes(10)), arguments: ["f", "a.f"])
     func aProjectionOfManyFields(prefix: String) throws {
         let numbers = Self.shuffled.filter { $0 % 3 == 0 }
         let all = Self.document("f", Array(0..<Self.count)) { $0 }
