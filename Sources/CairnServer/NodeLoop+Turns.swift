@@ -1,3 +1,4 @@
+import CairnFiles
 import CairnSharding
 import Logging
 import NIOCore
@@ -6,6 +7,7 @@ import NIOCore
 extension NodeLoop {
     /// Has the loop's turns end when they do, and reports long ones.
     func observeTurns(with observer: LoopTurns.Observer) {
+        FileReaper.relieveThisThread()
         observer.observe(clock.turns, of: eventLoop)
         clock.turns.onLongTurn = { [unowned self] held, worked in
             assumeIsolated { $0.report(longTurn: held, worked: worked) }

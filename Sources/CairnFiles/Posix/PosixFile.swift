@@ -24,7 +24,7 @@ final class Descriptor: Sendable {
 
     func close() throws(FileError) {
         let closing = number.exchange(-1, ordering: .relaxed)
-        guard closing >= 0 else { return }
+        guard closing >= 0, !FileReaper.takes(closing) else { return }
         // Linux gives the number back even when it reports EINTR, so the call is never repeated.
         let result = closeDescriptor(closing)
         guard result == 0 || errno == EINTR else { throw FileError(system: errno, .close, path: path) }

@@ -95,6 +95,9 @@ public struct PosixFileSystem: FileSystem {
     }
 
     public func remove(_ path: String) throws(FileError) {
+        // While it is open its blocks stay, for the reaper to free.
+        let last = FileReaper.relievesThisThread ? try? Descriptor(path, O_RDONLY | O_NONBLOCK, .remove) : nil
+        defer { try? last?.close() }
         guard unsafe unlink(path) == 0 else { throw FileError(system: errno, .remove, path: path) }
     }
 

@@ -13,6 +13,8 @@ final class FileJanitor: Sendable {
     }
 
     private let state = Mutex(State())
+    /// Held while files go, which may take long. Who only hands some in, as an event loop does, does not need it.
+    private let sweeping = Mutex(())
     private let fileSystem: any FileSystem
     private let background: any BackgroundExecutor
 
@@ -32,18 +34,18 @@ final class FileJanitor: Sendable {
         if schedules { background.submit(.flush) { [self] in sweep() } }
     }
 
-    /// Removes what is due. The lock is held meanwhile, so that ``close()`` waits for it.
-    func sweep() {
-        state.withLock { state in
-            state.isScheduled = false
-            guard !state.isClosed else { return }
-            for path in state.paths { try? fileSystem.remove(path) }
-            state.paths = []
-        }
-    }
+    /// Removes what is due, after the sweep that is under way.
+    func sweep() { sweep(closes: false) }
 
-    func close() {
-        sweep()
-        state.withLock { $0.isClosed = true }
+    func close() { sweep(closes: true) }
+
+    private func sweep(closes: Bool) {
+        sweeping.withLock { _ in
+            let due = state.withLock { state in
+                defer { state = State(isClosed: state.isClosed || closes) }
+                return state.paths
+            }
+            for path in due { try? fileSystem.remove(path) }
+        }
     }
 }

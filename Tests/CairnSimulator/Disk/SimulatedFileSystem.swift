@@ -15,6 +15,7 @@ import Synchronization
 public final class SimulatedFileSystem: FileSystem, Sendable {
     let disk: Mutex<SimulatedDisk>
     private let beforeCreate = Mutex<(@Sendable (String) -> Void)?>(nil)
+    private let beforeRemove = Mutex<(@Sendable (String) -> Void)?>(nil)
     private let ring = Mutex<Keyring?>(nil)
 
     public var keyring: Keyring? { ring.withLock { $0 } }
@@ -137,6 +138,9 @@ public final class SimulatedFileSystem: FileSystem, Sendable {
     /// something, such as a compaction that begins its next table.
     public func onCreate(_ body: (@Sendable (String) -> Void)?) { beforeCreate.withLock { $0 = body } }
 
+    /// Likewise before each file is removed.
+    public func onRemove(_ body: (@Sendable (String) -> Void)?) { beforeRemove.withLock { $0 = body } }
+
     /// Records each change from here on, for the message of a failed test.
     public func startTrace() { disk.withLock { $0.trace = [] } }
 
@@ -226,6 +230,7 @@ public final class SimulatedFileSystem: FileSystem, Sendable {
     }
 
     public func remove(_ path: String) throws(FileError) {
+        beforeRemove.withLock { $0 }?(path)
         try disk.withLock { disk throws(FileError) in
             try disk.fail(disk.begin(.remove, path, changes: true), .remove, path)
             let inode = try disk.file(path, .remove)
