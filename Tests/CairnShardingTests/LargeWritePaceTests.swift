@@ -115,6 +115,18 @@ import Testing
         #expect((clock.nanoseconds - began < DataGroup.followerPatienceNanoseconds) == catchesUp)
     }
 
+    @Test func F10_aWriteThatFindsTheRoomTakenKeepsItsPlace() throws {
+        let replica = group.replica
+        let writes = (0..<3).map { _ in DataGroup.Waiting(GroupRequest(.update, collection: descriptor.id), 0) { _ in }
+        }
+        for write in writes { replica.queueForRoom(write) }
+        // Two have had their turns, and come back from the readers in the other order.
+        replica.crowded.removeFirst(2)
+        replica.queueForRoom(writes[1])
+        replica.queueForRoom(writes[0])
+        #expect(replica.crowded.map(ObjectIdentifier.init) == writes.map(ObjectIdentifier.init))
+    }
+
     @Test func pausesOfGroupsFollowEachOtherAndHaveABound() {
         let pace = LargeWritePace()
         pace.underWay = 1

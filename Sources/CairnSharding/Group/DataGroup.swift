@@ -55,6 +55,7 @@ public final class DataGroup {
     var unfinished: Deque<Waiting> = []
     /// Writes of large documents that wait until there is room for one, in the order of their arrival.
     var crowded: Deque<Waiting> = []
+    var lastPlace: UInt64 = 0
     /// Whether it is their turn, and not that of the unfinished ones.
     var crowdedGoFirst = false
     /// Whether they will be looked at again though nothing else happens here.
@@ -115,6 +116,8 @@ public final class DataGroup {
         var isInterrupted = false
         /// Whether it counts among the loop's large writes.
         var isLarge = false
+        /// Its place among those that wait for room, which it keeps until it has written something; 0 for none.
+        var place: UInt64 = 0
 
         init(
             _ request: GroupRequest, _ now: UInt64, _ completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
@@ -369,6 +372,7 @@ public final class DataGroup {
             share: share(beginningAt: began))
         noteShare(of: waiting, evaluation, from: began, to: noteWork(on: waiting.request, from: began))
         if evaluation.wrote {
+            waiting.place = 0
             // A share of a large request is an entry of its own.
             if case .unfinished = evaluation.outcome {
                 openBytes += options.batchBytes
@@ -415,8 +419,7 @@ public final class DataGroup {
         case .unfinished(let prepared):
             waiting.prepared = prepared
             if prepared.waitsForRoom {
-                crowded.append(waiting)
-                database.noteWaitForRoom(true)
+                queueForRoom(waiting)
             } else if evaluation.restsOn <= database.appliedPosition {
                 unfinished.append(waiting)
             } else {
