@@ -11,7 +11,11 @@ let swiftSettings: [SwiftSetting] =
         .strictMemorySafety(),
         .enableUpcomingFeature("ExistentialAny"),
         .enableUpcomingFeature("NonisolatedNonsendingByDefault"),
-    ] + (isForTests ? [.unsafeFlags(["-enable-testing", "-assert-config", "Debug"])] : [])
+        // Exclusive access is checked at run time where assertions are; in a release by the compiler alone.
+        isForTests
+            ? .unsafeFlags(["-enable-testing", "-assert-config", "Debug"])
+            : .unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release)),
+    ]
 
 let testSettings: [SwiftSetting] = [
     .enableUpcomingFeature("ExistentialAny"),

@@ -33,7 +33,7 @@ struct FieldPath: Sendable, Hashable, CustomStringConvertible {
         try Self.checkBytes(string)
         self.string = string
         var components: [Component] = []
-        for part in string.split(separator: ".", omittingEmptySubsequences: false) {
+        for part in Self.parts(of: string) {
             guard !part.isEmpty else {
                 throw QueryError(
                     .emptyFieldPathComponent,
@@ -49,11 +49,17 @@ struct FieldPath: Sendable, Hashable, CustomStringConvertible {
         self.components = components
     }
 
+    /// What stands between the dots. Most paths have none, and to go through characters takes long.
+    static func parts(of path: String) -> [Substring] {
+        guard path.utf8.contains(UInt8(ascii: ".")) else { return [path[...]] }
+        return path.split(separator: ".", omittingEmptySubsequences: false)
+    }
+
     /// A path as filters take it: an empty component is a field with an empty name there.
     init(lenient string: String) throws(QueryError) {
         try Self.checkBytes(string)
         self.string = string
-        components = string.split(separator: ".", omittingEmptySubsequences: false).map(Component.init)
+        components = Self.parts(of: string).map(Component.init)
         guard components.count <= Self.depthMax else {
             throw QueryError(.overflow, "FieldPath is too long")
         }

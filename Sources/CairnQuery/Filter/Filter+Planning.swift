@@ -57,7 +57,7 @@ public struct PathBounds: Sendable, Hashable {
 extension Filter {
     /// Conditions that must all hold, each on one path.
     private var conjuncts: [(path: FieldPath, predicate: Predicate)] {
-        var found: [(FieldPath, Predicate)] = []
+        var found: [(path: FieldPath, predicate: Predicate)] = []
         func collect(_ node: FilterNode) {
             switch node {
             case .and(let nodes): for node in nodes { collect(node) }
@@ -75,6 +75,8 @@ extension Filter {
     ///
     /// An array or null is an equality that an index key does not decide by itself; see ``bounds(on:multikey:)``.
     public func equality(on path: String) -> Value? {
+        // The filter of nearly every single write.
+        if case .path(let own, .equal(let value)) = node, own.string == path { return value }
         for conjunct in conjuncts where conjunct.path.string == path {
             switch conjunct.predicate {
             case .equal(let value): return value

@@ -86,7 +86,7 @@ struct UpdateParser {
 
     private mutating func steps(_ path: String) throws(QueryError) -> [UpdateTree.Step] {
         guard !path.isEmpty else { throw QueryError(.emptyFieldName, "An empty update path is not valid.") }
-        let parts = path.split(separator: ".", omittingEmptySubsequences: false)
+        let parts = FieldPath.parts(of: path)
         guard parts.count <= FieldPath.depthMax else {
             throw QueryError(.overflow, "Document exceeds maximum nested object depth of \(Document.depthMax)")
         }

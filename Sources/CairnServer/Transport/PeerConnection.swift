@@ -17,7 +17,7 @@ enum PeerCallError: Error, Sendable {
 /// Lives on one event loop. Frames are written as they come and flushed once a loop turn. What cannot be sent now is
 /// dropped: Raft repeats itself, and a request's caller is told.
 actor PeerConnection {
-    /// Bytes that may wait in the channel before frames are dropped (two of the largest).
+    /// Bytes that may wait in the channel, or in pieces, before frames are dropped (two of the largest).
     private static let queuedBytesMax = 2 * LinkFrame.byteCountMax
     /// Silence with requests outstanding after which the connection is given up.
     private static let silenceMax = TimeAmount.seconds(2)
@@ -43,6 +43,7 @@ actor PeerConnection {
     }
 
     private var channel: (any Channel)?
+    /// Bytes of ``pieces``; the channel counts its own.
     private var queuedBytes = 0
     private var flushScheduled = false
     private var retryDelay = TimeAmount.milliseconds(50)
@@ -154,6 +155,7 @@ actor PeerConnection {
         ClientBootstrap(group: eventLoop)
             .connectTimeout(.seconds(1))
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
+            .channelOption(.writeBufferWaterMark, value: .init(low: Self.queuedBytesMax, high: Self.queuedBytesMax))
             .channelInitializer { [self] channel in
                 channel.eventLoop.makeCompletedFuture {
                     try channel.pipeline.syncOperations.addHandler(
@@ -276,7 +278,7 @@ actor PeerConnection {
     }
 
     private func write(_ kind: LinkFrameKind, call: UInt64? = nil, _ payload: [UInt8]) -> Bool {
-        guard let channel, queuedBytes + payload.count <= Self.queuedBytesMax else { return false }
+        guard let channel, channel.isWritable, queuedBytes + payload.count <= Self.queuedBytesMax else { return false }
         if kind == .raft, payload.count > LargeMessages.byteCount {
             let isFirst = pieces.isEmpty
             enqueue(Array(buffer: LinkFrame.raftHeader(payloadCount: payload.count)))
@@ -290,16 +292,12 @@ actor PeerConnection {
             enqueue(Array(buffer: buffer))
             return true
         }
-        let size = buffer.readableBytes
-        queuedBytes += size
-        let written = eventLoop.makePromise(of: Void.self)
-        written.futureResult.whenComplete { [self] _ in assumeIsolated { $0.queuedBytes -= size } }
         if kind == .raft {
             // All that a turn of the loop has for a peer is one frame; the sooner it leaves, the sooner it is on disk there.
-            channel.writeAndFlush(buffer, promise: written)
+            channel.writeAndFlush(buffer, promise: nil)
             return true
         }
-        channel.write(buffer, promise: written)
+        channel.write(buffer, promise: nil)
         if !flushScheduled {
             flushScheduled = true
             eventLoop.execute { [self] in
