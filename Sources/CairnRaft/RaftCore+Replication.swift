@@ -185,7 +185,7 @@ extension RaftCore {
             // One more than the clock, so that 0 means never.
             if node == id { return clock + 1 }
             guard let offset = peerOffset(node) else { return 0 }
-            return peers[offset].lastActive + 1
+            return max(peers[offset].lastActive, peers[offset].lastExcused) + 1
         }
         return latest > 0 && latest - 1 + electionNanoseconds > clock
     }

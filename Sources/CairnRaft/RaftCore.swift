@@ -49,6 +49,7 @@ public struct RaftCore {
     var electionDeadline: UInt64 = 0
     /// When a leader was last heard of; within an election timeout of it this node helps nobody to depose it.
     var lastLeaderContact: UInt64?
+    var leaderExcuse = Excuse()
 
     public internal(set) var role = RaftRole.follower
     /// The leader of ``term``, when known.
@@ -335,6 +336,7 @@ public struct RaftCore {
         isRemoved = false
         isQuiet = false
         lastLeaderContact = now
+        leaderExcuse.end()
         resetElectionDeadline()
         return true
     }

@@ -84,11 +84,15 @@ final class LoopTurns {
     ///
     /// - Parameter taskNanoseconds: how long it ran tasks before.
     private func end(taskNanoseconds: UInt64) {
-        isObserved = true
-        defer { number &+= 1 }
+        defer {
+            isObserved = true
+            number &+= 1
+        }
         let now = LoopClock.monotonicNanoseconds
         let held = max(began == 0 ? 0 : now &- began, taskNanoseconds)
         began = 0
+        // The first turn began before anybody watched.
+        guard isObserved else { return processorTime.renew(now: now) }
         histogram.add(held)
         if held > Self.longNanoseconds { onLongTurn(held, processorTime.worked(atLeastOf: held, now: now)) }
         processorTime.renew(now: now)

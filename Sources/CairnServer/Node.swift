@@ -20,6 +20,7 @@ public final class Node: Service {
     let barrier = PeerBarrier()
     let loops: [NodeLoop]
     private let eventLoops: MultiThreadedEventLoopGroup
+    private let deputy: Deputy
     private let turnObserver = LoopTurns.Observer()
 
     /// - Parameter arguments: the command line, for `getCmdLineOpts`.
@@ -28,6 +29,7 @@ public final class Node: Service {
             configuration: configuration, layout: configuration.layout, arguments: arguments, logger: logger)
         eventLoops = MultiThreadedEventLoopGroup(
             numberOfThreads: configuration.eventLoops, metricsDelegate: turnObserver)
+        deputy = Deputy()
         let shared = shared
         loops = eventLoops.makeIterator().enumerated().map { NodeLoop(eventLoop: $1, index: $0, shared: shared) }
     }
@@ -55,13 +57,17 @@ public final class Node: Service {
         shared.dataKeys.withLock { $0 = storage.dataKeys }
         if let stored = try storage.storedLayout() { _ = shared.adopt(stored) }
         try await storage.prepareTablets(of: shared.layout)
-        let peers = PeerNetwork(identity: storage.identity, loops: loops, barrier: barrier, shared: shared)
+        let peers = PeerNetwork(
+            identity: storage.identity, loops: loops, deputy: deputy, barrier: barrier, shared: shared)
         peers.adopt(shared.layout)
         for loop in loops {
-            await loop.observeTurns(with: turnObserver)
             await loop.start(siblings: loops) { NodeGateway(loop: $0, node: configuration.node, network: peers) }
             try await loop.host(in: storage, peers: peers)
+            // Opening the replicas held nobody up: no port is open yet.
+            await loop.observeTurns(with: turnObserver)
         }
+        let heartbeat = TimeAmount.milliseconds(Int64(configuration.heartbeatMilliseconds))
+        deputy.watch(loops, of: storage.identity, every: heartbeat, peers: peers)
         let peerListener = try await bind("peer", configuration.address.peer) {
             try await PeerListener(
                 node: configuration.node, link: storage.identity.link, acquaintances: storage.acquaintances(),
@@ -97,6 +103,7 @@ public final class Node: Service {
         try? await shared.longQueryThreads.shutdownGracefully()
         await storage.close()
         try await eventLoops.shutdownGracefully()
+        try await deputy.stop()
         shared.logger.info("node is down", metadata: ["node": "\(configuration.node.rawValue)"])
     }
 

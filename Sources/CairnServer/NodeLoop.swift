@@ -11,6 +11,7 @@ import DequeModule
 import Glibc
 import Logging
 import NIOCore
+import Synchronization
 
 /// All of a node that lives on one event loop: connections, a router, and the replicas of some of the groups.
 ///
@@ -24,6 +25,8 @@ actor NodeLoop {
     nonisolated let shared: NodeShared
     /// How long the turns of the loop took.
     nonisolated let turns = HoldHistogram()
+    /// When its groups were last told the time; the greatest value while they do not need it.
+    nonisolated let tickedAt = Atomic<UInt64>(.max)
     nonisolated var unownedExecutor: UnownedSerialExecutor { unsafe eventLoop.executor.asUnownedSerialExecutor() }
 
     let clock: LoopClock
@@ -184,6 +187,7 @@ actor NodeLoop {
 
     func stop() {
         ticker?.cancel()
+        tickedAt.store(.max, ordering: .relaxed)
         seconds?.cancel()
         for connection in connections.values { connection.channel.close(promise: nil) }
     }
@@ -205,6 +209,7 @@ actor NodeLoop {
 
     private func tick() {
         let now = clock.nanoseconds
+        tickedAt.store(now, ordering: .relaxed)
         host?.tick(now: now)
         flush()
         if let failure = host?.failure {

@@ -5,6 +5,7 @@ import CairnRaft
 import CairnReplication
 import CairnSharding
 import CairnStorage
+import Glibc
 import Logging
 import NIOCore
 import NIOPosix
@@ -114,13 +115,19 @@ final class NodeStorage: Sendable {
 
     /// Keeps every other process out of the folder.
     ///
+    /// One that has it is given five seconds: a node that was killed keeps its files until the kernel has taken back its
+    /// memory, and whoever starts it again does not wait for that.
+    ///
     /// - Throws: ``ConfigurationError`` when one has it.
     static func lock(_ directory: String, on fileSystem: PosixFileSystem) throws -> any FileLock {
-        do { return try fileSystem.lock("\(directory)/LOCK") } catch {
-            guard error.code == .locked else { throw error }
-            throw ConfigurationError(
-                key: "node.data", problem: "another process uses \(directory)", fix: "stop it, or name another folder")
+        for _ in 0..<100 {
+            do { return try fileSystem.lock("\(directory)/LOCK") } catch {
+                guard error.code == .locked else { throw error }
+            }
+            usleep(50_000)
         }
+        throw ConfigurationError(
+            key: "node.data", problem: "another process uses \(directory)", fix: "stop it, or name another folder")
     }
 
     /// The data keys, opened with the master key that the configuration leads to.
@@ -163,6 +170,7 @@ final class NodeStorage: Sendable {
             node: configuration.node, log: log, sink: LoopLogSink(writer: writer, loop: loop, logger: logger),
             transport: transport, fileSystem: fileSystem, directory: folders.directory, options: options,
             seed: UInt64.random(in: 1 ... .max), now: loop.clock.nanoseconds)
+        host.background = background
         host.learnPeers(loop.shared.layout.nodes.map(\.id))
         return host
     }

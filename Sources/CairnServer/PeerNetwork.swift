@@ -8,29 +8,32 @@ import Logging
 import NIOCore
 import Synchronization
 
-/// A node's outgoing connections: to each peer one for Raft and one for snapshots, shared by all loops, and one for
-/// requests from each loop. Peers come and go with the layout.
+/// A node's outgoing connections: to each peer one for Raft and one for snapshots, shared by all loops, one for
+/// requests from each loop, and one of the ``Deputy``. Peers come and go with the layout.
 final class PeerNetwork: Sendable {
     private struct Peer {
         let address: String
         let raft: PeerConnection
         let bulk: PeerConnection
+        let deputy: PeerConnection
         /// In the order of the loops.
         let requests: [PeerConnection]
 
-        var all: [PeerConnection] { [raft, bulk] + requests }
+        var all: [PeerConnection] { [raft, bulk, deputy] + requests }
     }
 
     private let identity: NodeIdentity
     private let loops: [NodeLoop]
+    private let deputyLoop: any EventLoop
     private let barrier: PeerBarrier
     private let shared: NodeShared
     private let peers = Mutex<[NodeID: Peer]>([:])
     private let liveness = PeerLiveness()
 
-    init(identity: NodeIdentity, loops: [NodeLoop], barrier: PeerBarrier, shared: NodeShared) {
+    init(identity: NodeIdentity, loops: [NodeLoop], deputy: Deputy, barrier: PeerBarrier, shared: NodeShared) {
         self.identity = identity
         self.loops = loops
+        deputyLoop = deputy.eventLoop
         self.barrier = barrier
         self.shared = shared
     }
@@ -62,9 +65,9 @@ final class PeerNetwork: Sendable {
 
     private func makePeer(_ node: NodeDescription, _ endpoint: SocketEndpoint) -> Peer {
         let (loops, liveness, shared) = (loops, liveness, shared)
-        func connection(on loop: NodeLoop, for purpose: LinkHello.Purpose) -> PeerConnection {
+        func connection(on eventLoop: any EventLoop, for purpose: LinkHello.Purpose) -> PeerConnection {
             PeerConnection(
-                eventLoop: loop.eventLoop, peer: node.id, endpoint: endpoint,
+                eventLoop: eventLoop, peer: node.id, endpoint: endpoint,
                 hello: LinkHello(
                     purpose: purpose, sender: identity.node.rawValue, receiver: node.id.rawValue,
                     folder: identity.folder, cluster: identity.link.text),
@@ -80,9 +83,12 @@ final class PeerNetwork: Sendable {
                     for loop in loops { loop.onLoop { $0.peerDisconnected(peer) } }
                 })
         }
+        let first = loops[0].eventLoop
+        // The deputy's calls itself bulk: every build takes that, and nothing depends on its beginning or end.
         return Peer(
-            address: node.peerAddress, raft: connection(on: loops[0], for: .raft),
-            bulk: connection(on: loops[0], for: .bulk), requests: loops.map { connection(on: $0, for: .requests) })
+            address: node.peerAddress, raft: connection(on: first, for: .raft), bulk: connection(on: first, for: .bulk),
+            deputy: connection(on: deputyLoop, for: .bulk),
+            requests: loops.map { connection(on: $0.eventLoop, for: .requests) })
     }
 
     /// The connections for requests of the loop with that number.
@@ -94,6 +100,8 @@ final class PeerNetwork: Sendable {
     func hostConnections() -> (raft: [NodeID: PeerConnection], bulk: [NodeID: PeerConnection]) {
         peers.withLock { ($0.mapValues(\.raft), $0.mapValues(\.bulk)) }
     }
+
+    func deputyConnections() -> [NodeID: PeerConnection] { peers.withLock { $0.mapValues(\.deputy) } }
 
     /// Asks every peer for a sign of life; ``lastHeard(_:)`` tells what came of it.
     func ping() {

@@ -46,6 +46,20 @@ struct SnapshotClusterTests {
         cluster.nodes.min { $0.tablets[cluster.groups[0]]!.appliedIndex < $1.tablets[cluster.groups[0]]!.appliedIndex }!
     }
 
+    @Test(arguments: [false, true])
+    func A39_aSnapshotIsNotInstalledBeforeItsSyncsAreDone(losesPower: Bool) throws {
+        let cluster = try laggingCluster(seed: 1)
+        let node = lagging(cluster)
+        node.backgroundHangs = true
+        cluster.heal()
+        try #require(try cluster.run { node.host?.replicas[0].receiver?.isComplete == true })
+        try cluster.run(milliseconds: 300)
+        #expect(node.host?.statistics.snapshotsInstalled == 0)
+        if losesPower { node.cutPower() }
+        try cluster.expectLevel()
+        #expect(node.host?.statistics.snapshotsInstalled == 1)
+    }
+
     @Test("a follower behind the purged log catches up by a snapshot, and nothing of the transfer stays on any disk")
     func catchUp() throws {
         let cluster = try laggingCluster(seed: 1)

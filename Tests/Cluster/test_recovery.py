@@ -1,11 +1,13 @@
 """The majority of a cluster is lost for good, and one survivor is told to go on."""
 
+import fcntl
 import os
 import pathlib
 import shutil
 import signal
 import subprocess
 import tempfile
+import threading
 import time
 
 import pytest
@@ -204,3 +206,13 @@ def test_A53_a_recovery_from_another_folder_or_of_a_whole_cluster_says_what_is_w
     shutil.rmtree(cluster.data(3) / "groups" / "0")
     refused = cluster.recover("--accept-data-loss")
     assert refused.returncode == 1 and "the meta group has no replica here" in refused.stdout, refused.stdout
+
+
+def test_a_node_waits_for_the_folder_that_a_killed_process_still_has(cluster):
+    cluster.run("kill", 3)
+    with pathlib.Path(cluster.directory, "node-3/data/LOCK").open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        threading.Timer(1.5, lock.close).start()
+        cluster.run("start", 3)
+        assert cluster.node(3).admin.command("ping")["ok"] == 1
+        assert lock.closed

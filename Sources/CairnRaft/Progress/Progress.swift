@@ -18,6 +18,8 @@ struct Progress {
     var sentCommit: LogIndex = .zero
     /// The leader's tick clock at the last answer.
     var lastActive: UInt64
+    /// When its node last asked for patience and got it, by the same clock.
+    var lastExcused: UInt64 = 0
     /// The newest heartbeat round that was answered; 0 for none.
     var ackedRound: UInt64 = 0
     /// The newest round, if it was answered by a follower that has fallen silent; else 0.

@@ -1,5 +1,6 @@
 public import CairnFiles
 public import CairnRaft
+public import CairnStorage
 import DequeModule
 
 /// Hosts all groups of one event loop.
@@ -93,6 +94,8 @@ public final class GroupHost {
     /// Whether the machine has processors to spare, as far as the owner knows. Where it has not, snapshots leave them
     /// to clients.
     public var hasIdleProcessors = true
+    /// Where the files of snapshots are synced; nil for on the loop.
+    public var background: (any BackgroundExecutor)?
     private var generator: UInt64
 
     /// - Parameters:
@@ -186,7 +189,10 @@ public final class GroupHost {
     private func take(_ message: PeerMessage) throws(PeerCodecError) {
         guard failure == nil else { return }
         let isKnown = links.contains { $0.peer == message.sender }
-        if message.group == .node { return take(try NodeSign(decoding: message.bytes), from: message.sender) }
+        if message.group == .node {
+            if message.bytes == [BusySign.kind] { return excuse(message.sender) }
+            return take(try NodeSign(decoding: message.bytes), from: message.sender)
+        }
         if isKnown, !lost.isEmpty, lost[message.group] != nil { return try takeForLost(message) }
         guard let replica = index[message.group], replica.failure == nil, isKnown else {
             statistics.unknownMessages += 1

@@ -45,14 +45,23 @@ struct PeerWatch {
     private var lastSign: UInt64
     /// The last sign of each host of the peer, the newest host last.
     private var signs: [NodeSign] = []
+    private var excuse = Excuse()
 
     init(since patience: UInt64) { lastSign = patience }
 
     func isSilent(at patience: UInt64, timeout: UInt64) -> Bool { patience >= lastSign + timeout }
 
+    /// Takes a ``BusySign``; false when there were too many.
+    mutating func excuse(at patience: UInt64, timeout: UInt64) -> Bool {
+        guard excuse.grant(at: patience, timeout: timeout) else { return false }
+        lastSign = patience
+        return true
+    }
+
     /// Takes a sign; true when what the peer vouched for before may not hold any more.
     mutating func take(_ sign: NodeSign, at patience: UInt64) -> Bool {
         lastSign = patience
+        excuse.end()
         guard let known = signs.firstIndex(where: { $0.host == sign.host }) else {
             if signs.count == Self.hostsMax { signs.removeFirst() }
             signs.append(sign)

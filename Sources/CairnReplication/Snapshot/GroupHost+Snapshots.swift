@@ -48,6 +48,8 @@ extension GroupHost {
                 {
                     receiver.removeFiles()
                     replica.receiver = nil
+                } else if receiver.isComplete {
+                    offer(receiver, to: replica)
                 }
             }
         }
@@ -294,8 +296,12 @@ extension GroupHost {
             }
             let receiver = try SnapshotReceiver(
                 sender: peer, transfer: transfer, metadata: metadata, files: files, directory: path,
-                fileSystem: fileSystem, syncBytes: options.snapshotSyncBytes, now: now)
+                fileSystem: fileSystem, syncBytes: options.snapshotSyncBytes, background: background, now: now)
             replica.receiver = receiver
+            // The installation closes the old tablet, which would write what it has in memory while the loop waits.
+            if replica.stateMachine.unflushedBytes > ComingSnapshot.unflushedBytesMax {
+                replica.stateMachine.advanceDurability()
+            }
             acknowledge(receiver, of: replica)
         } catch {
             onGroupFailure?(
@@ -314,9 +320,13 @@ extension GroupHost {
     private func acknowledge(_ receiver: SnapshotReceiver, of replica: Replica) {
         send(.progress(receiver.transfer, position: receiver.received), to: receiver.sender, of: replica.group)
         markDirty(replica)
-        guard receiver.isComplete else { return }
+        if receiver.isComplete { offer(receiver, to: replica) }
+    }
+
+    /// Has a complete snapshot installed if it is on the disk; otherwise a later tick does.
+    private func offer(_ receiver: SnapshotReceiver, to replica: Replica) {
         do {
-            try receiver.finish()
+            guard try receiver.finish() else { return }
         } catch {
             giveUp(receiver, of: replica, error)
             return

@@ -1,11 +1,12 @@
 import CairnFiles
 import CairnRaft
+import CairnStorage
 
 /// Writes the files of a snapshot that a leader streams to this replica.
 ///
 /// It takes bytes in order only and answers each message with the byte that it wants next, so that lost, repeated and
-/// reordered chunks change nothing. Files are synced as they grow: the last sync, which the event loop waits for, is short.
-/// Nothing of it counts until ``finish()`` returned and the host installed the directory.
+/// reordered chunks change nothing. Files are synced as they grow, so that no sync keeps the disk from the log for long.
+/// Nothing of it counts until ``finish()`` said so and the host installed the directory.
 final class SnapshotReceiver {
     let sender: NodeID
     let transfer: SnapshotTransfer
@@ -18,6 +19,10 @@ final class SnapshotReceiver {
     private let fileSystem: any FileSystem
     private let files: [SnapshotFile]
     private let syncBytes: UInt64
+    private let syncs: SnapshotSyncs
+    /// With so many waiting, chunks are ignored as if they were lost.
+    private static let syncsMax = 64
+    private var isFinishing = false
     private var file = 0
     private var offset: UInt64 = 0
     private var unsynced: UInt64 = 0
@@ -26,7 +31,8 @@ final class SnapshotReceiver {
     /// - Throws: when the directory cannot be made; nothing remains then.
     init(
         sender: NodeID, transfer: SnapshotTransfer, metadata: SnapshotMetadata, files: [SnapshotFile],
-        directory: String, fileSystem: any FileSystem, syncBytes: UInt64, now: UInt64
+        directory: String, fileSystem: any FileSystem, syncBytes: UInt64, background: (any BackgroundExecutor)? = nil,
+        now: UInt64
     ) throws(FileError) {
         self.sender = sender
         self.transfer = transfer
@@ -36,6 +42,7 @@ final class SnapshotReceiver {
         self.totalBytes = files.reduce(0) { $0 &+ $1.byteCount }
         self.fileSystem = fileSystem
         self.syncBytes = syncBytes
+        syncs = SnapshotSyncs(background: background)
         self.lastHeard = now
         try fileSystem.createDirectory(directory)
     }
@@ -50,7 +57,7 @@ final class SnapshotReceiver {
         _ bytes: ArraySlice<UInt8>, now: UInt64
     ) throws(FileError) {
         lastHeard = now
-        guard position == received, !isComplete else { return }
+        guard position == received, !isComplete, try syncs.pending() < Self.syncsMax else { return }
         try skipFinishedFiles()
         guard Int(chunkFile) == file, chunkOffset == offset, !bytes.isEmpty,
             UInt64(bytes.count) <= files[file].byteCount - offset, CRC32C.checksum(bytes) == checksum
@@ -61,22 +68,29 @@ final class SnapshotReceiver {
         received += UInt64(bytes.count)
         unsynced += UInt64(bytes.count)
         if unsynced >= syncBytes {
-            try handle.synchronizeData()
+            syncs.add { () throws(FileError) in try handle.synchronizeData() }
             unsynced = 0
         }
     }
 
     /// Makes the empty files that remain, syncs the last file and the directory.
-    func finish() throws(FileError) {
+    ///
+    /// - Returns: whether all is on the disk; to be called again until it is.
+    @discardableResult
+    func finish() throws(FileError) -> Bool {
         precondition(isComplete, "\(received) of \(totalBytes) bytes")
-        try skipFinishedFiles()
-        try fileSystem.synchronizeDirectory(directory)
+        if !isFinishing {
+            isFinishing = true
+            try skipFinishedFiles()
+            syncs.add { [fileSystem, directory] () throws(FileError) in try fileSystem.synchronizeDirectory(directory) }
+        }
+        return try syncs.pending() == 0
     }
 
     private func skipFinishedFiles() throws(FileError) {
         while file < files.count, offset == files[file].byteCount {
             _ = try currentHandle()
-            try closeFile()
+            closeFile()
         }
     }
 
@@ -87,10 +101,12 @@ final class SnapshotReceiver {
         return handle
     }
 
-    private func closeFile() throws(FileError) {
+    private func closeFile() {
         guard let handle else { return }
-        try handle.synchronizeData()
-        try handle.close()
+        syncs.add { () throws(FileError) in
+            try handle.synchronizeData()
+            try handle.close()
+        }
         self.handle = nil
         unsynced = 0
         offset = 0
@@ -99,7 +115,8 @@ final class SnapshotReceiver {
 
     /// Gives up: nothing of the transfer remains. What cannot be removed now goes at the next start.
     func removeFiles() {
-        try? handle?.close()
+        // Behind the syncs that still use it.
+        if let handle { syncs.add { () throws(FileError) in try handle.close() } }
         handle = nil
         try? fileSystem.removeTree(directory)
     }

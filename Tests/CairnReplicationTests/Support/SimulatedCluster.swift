@@ -1,6 +1,7 @@
 import CairnFiles
 import CairnRaft
 import CairnSimulator
+import CairnStorage
 import CairnTestSupport
 import Foundation
 import Testing
@@ -154,8 +155,9 @@ final class SimulatedCluster {
     /// Lets one millisecond pass.
     func step() throws {
         now += Self.millisecond
-        let due = flights.filter { $0.due <= now }.sorted { $0.due < $1.due }
-        flights.removeAll { $0.due <= now }
+        let arrives: (Flight) -> Bool = { $0.due <= self.now && !self.node($0.to).isHeld }
+        let due = flights.filter(arrives).sorted { $0.due < $1.due }
+        flights.removeAll(where: arrives)
         for flight in due where node(flight.to).isUp && !cutPairs.contains([flight.from.rawValue, flight.to.rawValue]) {
             let target = node(flight.to)
             target.host?.receive(
@@ -254,6 +256,8 @@ final class SimulatedCluster {
             // Also of a process that was killed: the cut that was ordered before would fall into its next life.
             node.fileSystem.cutPower(afterOperations: 1 << 40)
             node.logHangs = false
+            node.isHeld = false
+            node.backgroundHangs = false
             if !node.isUp { try node.start() }
         }
         let level = try run(limit: 20_000) { self.isLevel && self.isPlaced }
@@ -314,6 +318,11 @@ final class SimulatedNode: PeerTransport, LogSink {
     /// Groups whose replicas were lost and made anew, in all lives.
     private(set) var rejoined: Set<GroupID> = []
     var logHangs = false
+    /// Whether its loop does nothing, while frames wait and its deputy speaks for it.
+    var isHeld = false
+    /// Syncs the files of snapshots, unless that hangs.
+    private let background = ManualBackgroundExecutor()
+    var backgroundHangs = false
     private var batches: [(batch: LogBatch, syncAt: UInt64, written: Bool)] = []
     private var proposals: [GroupID: [LogIndex: (term: Term, key: UInt64, value: UInt64)]] = [:]
     private var lives: UInt64 = 0
@@ -353,6 +362,7 @@ final class SimulatedNode: PeerTransport, LogSink {
             options: cluster.options, seed: id.rawValue << 32 | lives, now: clock)
         host.onFailure = { [unowned self] in self.crashReason = $0.description }
         host.onGroupFailure = { [unowned self] in self.groupFailures.append($0) }
+        host.background = background
         self.log = log
         host.learnPeers(cluster.nodes.map(\.id))
         try folders.removeUnfinished()
@@ -451,6 +461,7 @@ final class SimulatedNode: PeerTransport, LogSink {
     private func end() {
         host = nil
         log = nil
+        background.discardAll()
         tablets = [:]
         batches = []
         proposals = [:]
@@ -461,6 +472,8 @@ final class SimulatedNode: PeerTransport, LogSink {
 
     func turn() {
         guard let host else { return }
+        guard !isHeld else { return askForPatience() }
+        if !backgroundHangs { background.runNext() }
         writeLog()
         if cluster.now / SimulatedCluster.millisecond % 10 == id.rawValue { host.tick(now: clock) }
         host.flush()
@@ -471,6 +484,13 @@ final class SimulatedNode: PeerTransport, LogSink {
         } else if host.failure != nil {
             end()
             fileSystem.killProcess()
+        }
+    }
+
+    private func askForPatience() {
+        guard cluster.now % cluster.options.raft.heartbeatInterval.nanoseconds == 0 else { return }
+        for peer in cluster.nodes where peer.id != id {
+            BusySign.send(from: id, to: peer.id, cluster: cluster.options.cluster, over: self)
         }
     }
 
