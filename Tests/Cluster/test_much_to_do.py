@@ -20,6 +20,8 @@ import socket
 import statistics
 import subprocess
 import sys
+import tempfile
+import threading
 import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
@@ -38,6 +40,8 @@ USUAL_WAIT = 0.5
 USUAL_WAIT_FACTOR = 5
 # So many calls, before a hundredth of them means something.
 CALLS_LEAST = 300
+# A bare sync that takes so long is a stall of the machine, which is taken off the longest wait.
+STALL = 0.1
 SETTLED_SECONDS = 7
 MIB = 1 << 20
 # What a node may have of memory beyond what it had before.
@@ -49,12 +53,26 @@ def size(small, whole):
     return whole if FULL else small
 
 
+def watch_machine(stalls, is_over):
+    """Syncs 4 KiB every 20 ms, and notes from when to when that was overdue."""
+    with tempfile.TemporaryFile() as file:
+        while not is_over.is_set():
+            due = time.perf_counter() + 0.02
+            time.sleep(0.02)
+            os.pwrite(file.fileno(), bytes(4096), 0)
+            os.fdatasync(file.fileno())
+            if (now := time.perf_counter()) - due > STALL:
+                stalls.append((due, now))
+
+
 def stand_by(uri, databases):
     """The bystander's process: goes on until its standard input ends, and prints how many seconds each call took."""
     collections = [MongoClient(uri)[name].stones for name in databases]
     for collection in collections:
         collection.replace_one({"_id": "stone"}, {"weight": 1}, upsert=True)
-    waits, failures = [], []
+    calls, failures, stalls, is_over = [], [], [], threading.Event()
+    watcher = threading.Thread(target=watch_machine, args=(stalls, is_over), daemon=True)
+    watcher.start()
     print("ready", flush=True)
     for collection in itertools.cycle(collections):
         if select.select([sys.stdin], [], [], 0.002)[0]:
@@ -65,8 +83,12 @@ def stand_by(uri, databases):
                 call(argument)
             except PyMongoError as failure:
                 failures.append(f"{name}: {failure}"[:200])
-            waits.append(time.perf_counter() - began)
-    print(json.dumps([sorted(waits), failures]))
+            calls.append((began, time.perf_counter()))
+    is_over.set()
+    watcher.join()
+    longest = max(ended - began - sum(max(0, min(ended, last) - max(began, first)) for first, last in stalls)
+                  for began, ended in calls)
+    print(json.dumps([sorted(ended - began for began, ended in calls), longest, failures]))
 
 
 class Beside:
@@ -111,6 +133,11 @@ class Beside:
                 seen, since = terms, time.monotonic()
             time.sleep(0.3)
 
+    def last_words(self):
+        """How the nodes' logs end."""
+        logs = sorted(pathlib.Path(self.cluster.directory).glob("node-*/log"))
+        return "\n".join(f"{log.parent.name}: {line[:300]}" for log in logs for line in log.read_text().splitlines()[-4:])
+
     def processes(self):
         return [pathlib.Path("/proc", path.read_text().strip()) for path in sorted(
             pathlib.Path(self.cluster.directory).glob("node-*/pid"))]
@@ -142,17 +169,18 @@ class Beside:
                 yield
             finally:
                 seconds = time.monotonic() - began
-                waits, failures = json.loads(process.communicate(timeout=120)[0])
-                usual, longest = waits[int(len(waits) * 0.99)], waits[-1]
+                waits, longest, failures = json.loads(process.communicate(timeout=120)[0])
+                usual = waits[int(len(waits) * 0.99)]
                 grown = self.memory("VmHWM") - resident
                 after = self.terms()
                 changed = [group for group in terms if after[group] != terms[group]]
                 self.is_settled = not changed
-                print(f"{what}: {seconds:.1f} s; waits: {longest * 1e3:.0f} ms at most, "
+                print(f"{what}: {seconds:.1f} s; waits: {waits[-1] * 1e3:.0f} ms at most "
+                      f"({longest * 1e3:.0f} without the machine's stalls), "
                       f"{usual * 1e3:.1f} ms at p99 of {len(waits)}, {len(failures)} failed; memory: {grown // MIB} MiB more; "
                       f"new leaders: {changed or 'none'}")
         assert not failures, f"{len(failures)} calls for a single document failed: {failures[:2]}"
-        assert not changed, f"groups {changed} have changed their leaders"
+        assert not changed, f"groups {changed} have changed their leaders:\n{self.last_words()}"
         assert longest <= LONGEST_WAIT, f"somebody waited {longest:.2f} s for a single document"
         if self.quiet is None:
             self.quiet = usual

@@ -21,8 +21,8 @@ from pymongo import MongoClient
 from peers import Cairn, settled_bytes_written
 from report import geomean, machine, print_json, print_table
 
-SIZES = {"quick": [40_000, 400_000], "usual": [400_000, 4_000_000], "large": [400_000, 4_000_000, 40_000_000]}
-MINUTES = {"quick": 5, "usual": 30, "large": 240}
+SIZES = {"usual": [400_000, 4_000_000], "large": [400_000, 4_000_000, 40_000_000]}
+MINUTES = {"usual": 30, "large": 240}
 # How much dearer a document may be than at the smallest size.
 GROWTH_MAX = 1.5
 BATCH = 1000
@@ -217,8 +217,8 @@ def main():
     parser = argparse.ArgumentParser(prog="scripts/bench growth")
     parser.add_argument("root", type=pathlib.Path, help=argparse.SUPPRESS)
     modes = parser.add_mutually_exclusive_group()
-    modes.add_argument("--quick", action="store_const", dest="mode", const="quick",
-                       help="40,000 and 400,000 documents, less than five minutes in all")
+    modes.add_argument("--quick", action="store_const", dest="mode", const="usual",
+                       help="400,000 and 4 million documents, as without it: some minutes")
     modes.add_argument("--large", action="store_const", dest="mode", const="large",
                        help="40 million documents as well: hours, and 30 GB of disk")
     parser.set_defaults(mode="usual")
