@@ -23,7 +23,7 @@ public final class Engine: Sendable {
     let memory: MemoryAccount
 
     /// What readers look at; replaced, never changed.
-    let view: Mutex<ReadView>
+    let view: Monitor<ReadView>
     let writer: Mutex<WriterState>
     /// Whether a thread syncs the log: those who come meanwhile wait and share the next sync.
     let walSync = Monitor(LogSync())
@@ -110,7 +110,7 @@ public final class Engine: Sendable {
         durableMarkValue = Atomic(state.mark)
         flushedMark = Atomic(state.mark)
         self.nextFileNumber = Atomic(nextFileNumber)
-        view = Mutex(ReadView(active: active, frozen: [], tables: tables))
+        view = Monitor(ReadView(active: active, frozen: [], tables: tables))
         retention = Mutex(RetentionState(horizon: state.horizon))
         manifest = Mutex(Manifest(fileSystem: fileSystem, directory: directory, state: state))
         writer = Mutex(

@@ -112,6 +112,37 @@ import Testing
         }
     }
 
+    @Test(arguments: 1...4)
+    func F11_whatAnIteratorHasReadAheadHidesNoInsertAndSurvivesNoOtherMove(seed: UInt64) throws {
+        var random = SeededGenerator(seed: seed)
+        let memtable = TreeMemtable()
+        func key(_ number: Int) -> [UInt8] { [UInt8(number >> 8), UInt8(number & 0xFF)] }
+        func put(_ number: Int) { key(number).withBorrowedBytes { memtable.insert(.put, $0, .empty, version: 1) } }
+        var numbers = Array(stride(from: 0, to: 10_000, by: 2))
+        for number in numbers { put(number) }
+        let iterator = memtable.makeIterator()
+        try iterator.seekToFirst()
+        var place = 0
+        while place < numbers.count {
+            try #require(iterator.isValid && iterator.key.copied() == key(numbers[place]))
+            switch random.next() % 300 {
+            case 0 where place > 0:
+                place -= 1
+                try iterator.previous()
+            case 1:
+                place = max(0, place - 20)
+                try key(numbers[place]).withBorrowedBytes { try iterator.seek(to: $0, 1) }
+            case 2 where !numbers.contains(numbers[place] + 1):
+                put(numbers[place] + 1)
+                numbers.insert(numbers[place] + 1, at: place + 1)
+            default:
+                place += 1
+                try iterator.next()
+            }
+        }
+        #expect(!iterator.isValid)
+    }
+
     @Test func anIteratorGoesOnWhileTheTreeGrows() throws {
         let memtable = TreeMemtable()
         func put(_ number: Int) {

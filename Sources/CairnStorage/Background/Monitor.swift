@@ -8,6 +8,9 @@
 
 /// State behind a lock on whose changes threads can wait, which `Mutex` does not offer.
 ///
+/// It is also the lock for what several threads take again and again. On Linux `Mutex` inherits priorities, so it is
+/// handed to the next one who sleeps: once two threads have met, each use costs a switch of threads.
+///
 /// Safety (`@unchecked Sendable`): `state` is touched under `mutex` only; both pointers live as long as the monitor.
 @safe
 package final class Monitor<State>: @unchecked Sendable {
@@ -38,6 +41,7 @@ package final class Monitor<State>: @unchecked Sendable {
     }
 
     @discardableResult
+    @inline(__always)
     package func withLock<Result, Failure: Error>(
         _ body: (inout State) throws(Failure) -> Result
     ) throws(Failure) -> Result {

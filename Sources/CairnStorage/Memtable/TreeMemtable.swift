@@ -2,12 +2,14 @@ import Synchronization
 
 /// A memtable over an ``OrderedTree``.
 ///
-/// A short lock guards the tree while it grows. Inside a cluster one thread writes and reads it, so the lock is never
-/// contended (5 ns); in an embedding program several threads may. A frozen memtable is read without it.
+/// A short lock guards the tree while it grows: one thread writes, and the threads of queries read. A frozen memtable is
+/// read without it.
 ///
 /// Safety (`@unchecked Sendable`): `tree` and `ranges` are touched under `lock` until `isFrozen`, and only read after.
 final class TreeMemtable: Memtable, @unchecked Sendable {
-    private let lock = Mutex<Void>(())
+    private let lock = Monitor(())
+    /// The tree's count of changes, for iterators that have not the lock.
+    fileprivate let changes = Atomic(0)
     private let isFrozen = Atomic<Bool>(false)
     private var tree: OrderedTree
     private var ranges: [RangeTombstone] = []
@@ -32,6 +34,7 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
         lock.withLock { _ in
             precondition(!isFrozen.load(ordering: .relaxed), "insert into a frozen memtable")
             tree.insert(kind, key, value, version: version)
+            changes.store(tree.changes, ordering: .releasing)
         }
     }
 
@@ -136,6 +139,23 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
         return (result, next)
     }
 
+    /// Up to `count` entries behind a position, the nearest last; none if the tree has changed.
+    fileprivate func readAhead(
+        _ count: Int, from position: OrderedTree.Position, seenChanges: Int,
+        into ahead: inout [(OrderedTree.Position, TreeEntry)]
+    ) {
+        ahead.reserveCapacity(count)
+        guarded {
+            guard tree.changes == seenChanges else { return }
+            var here = position
+            while ahead.count < count, let next = tree.after(here) {
+                ahead.append((next, next.node.entry(at: next.slot)))
+                here = next
+            }
+        }
+        ahead.reverse()
+    }
+
     fileprivate func seek(
         _ key: BorrowedBytes, _ version: UInt64, seenChanges: inout Int
     ) -> (OrderedTree.Position, TreeEntry)? {
@@ -152,27 +172,52 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
 }
 
 /// Walks a memtable that may be growing: it remembers its entry, which never moves, and finds its place again by it.
+///
+/// A long walk takes many entries each time that it has the lock. Otherwise it would have the lock for much of its time,
+/// and whenever its thread lost the processor then, the loop that writes would wait.
 private final class TreeMemtableIterator: InternalIterator {
     private let memtable: TreeMemtable
     private var position: OrderedTree.Position?
     private var entry: TreeEntry?
     private var seenChanges = 0
+    /// What follows, the nearest last; good for as long as the tree does not change.
+    private var ahead: [(OrderedTree.Position, TreeEntry)] = []
+    /// Steps forward since the last other move or change. It reads no further ahead than it has come.
+    private var stretch = 0
+    private static let aheadCounts = 16...256
 
     init(_ memtable: TreeMemtable) { self.memtable = memtable }
 
     // Safe: a value is asked for only where the iterator is valid, and `show` makes it that together with the entry.
     override func value() -> ArraySlice<UInt8> { memtable.copy(of: entry!.value) }
 
-    override func seekToFirst() { show(memtable.end(last: false, seenChanges: &seenChanges)) }
-    override func seekToLast() { show(memtable.end(last: true, seenChanges: &seenChanges)) }
+    override func seekToFirst() { jump(to: memtable.end(last: false, seenChanges: &seenChanges)) }
+    override func seekToLast() { jump(to: memtable.end(last: true, seenChanges: &seenChanges)) }
     override func seek(to key: BorrowedBytes, _ version: UInt64) {
-        show(memtable.seek(key, version, seenChanges: &seenChanges))
+        jump(to: memtable.seek(key, version, seenChanges: &seenChanges))
     }
     override func next() {
+        if memtable.changes.load(ordering: .acquiring) != seenChanges { forgetAhead() }
+        stretch &+= 1
+        if ahead.isEmpty, stretch >= Self.aheadCounts.lowerBound {
+            let count = min(stretch, Self.aheadCounts.upperBound)
+            memtable.readAhead(count, from: position!, seenChanges: seenChanges, into: &ahead)
+        }
+        if let next = ahead.popLast() { return show(next) }
         show(memtable.step(forward: true, from: position!, entry: entry!, seenChanges: &seenChanges))
     }
     override func previous() {
-        show(memtable.step(forward: false, from: position!, entry: entry!, seenChanges: &seenChanges))
+        jump(to: memtable.step(forward: false, from: position!, entry: entry!, seenChanges: &seenChanges))
+    }
+
+    private func jump(to place: (position: OrderedTree.Position, entry: TreeEntry)?) {
+        forgetAhead()
+        show(place)
+    }
+
+    private func forgetAhead() {
+        stretch = 0
+        if !ahead.isEmpty { ahead.removeAll(keepingCapacity: true) }
     }
 
     @inline(__always)
