@@ -3,6 +3,7 @@ import CairnDatabase
 import CairnRaft
 import CairnReplication
 import CairnSimulator
+import CairnStorage
 import CairnTestSupport
 import Testing
 
@@ -13,7 +14,7 @@ import Testing
     private let clock = TestClock()
     private let group: TestGroup
     private let descriptor = CollectionDescriptor(
-        id: CollectionID(100), uuid: Array(0..<16), database: "d", name: "c", placement: .single,
+        id: CollectionID(100), uuid: Array(0..<16), database: "d", name: "c", placement: .spread,
         chunks: [Chunk(.all, group: 1)])
     private var sessions: UInt64 = 0
     /// The `n` of each write that was answered, in the order of the answers.
@@ -87,6 +88,56 @@ import Testing
         let each = (["_id": Value(0), "v": 0] as Document).byteCount
         #expect(database.documentBytes(of: descriptor.id) == UInt64(400 * each))
         #expect(database.collections(largerThan: 100).isEmpty)
+    }
+
+    /// Leaves everything in tables, and nothing in memory.
+    private func restart() throws {
+        try finish()
+        try group.loseOffice(losingEntries: false)
+        try group.forgetBlocks()
+        try group.becomeLeader()
+    }
+
+    @Test func F10_oldVersionsOfOneDocumentDoNotMakeACollectionLarge() throws {
+        var random = SeededGenerator(seed: 3)
+        for _ in 0..<3 {
+            write(.update, [["q": ["_id": 0], "u": ["v": .binary(Binary(random.bytes(1_000)))], "upsert": true]])
+            try restart()
+        }
+        write(.update, [["q": ["_id": 0], "u": [:]]])
+        try finish()
+        #expect(group.replica.database.collections(largerThan: 500).count == 1)
+        #expect(group.replica.outgrown(500).isEmpty)
+        insert(1..<100)
+        try finish()
+        #expect(group.replica.outgrown(500).count == 1)
+    }
+
+    @Test(arguments: [GroupOperation.buildIndex, .expireSessions])
+    func F06_whatANodeAsksOfItselfHasItsBlocksFetchedByTheReaders(operation: GroupOperation) throws {
+        for id in 0..<400 { insert(id..<id + 1) }
+        try finish()
+        var indexed = descriptor
+        indexed.epoch = 2
+        indexed.nextIndexID = 2
+        indexed.indexes = [IndexDescriptor(id: IndexID(1), name: "v_1", key: ["v": 1])]
+        group.replica.execute(
+            GroupRequest(.installDescriptor, collection: indexed.id, epoch: 2, body: indexed.document)
+        ) { _ in }
+        try restart()
+        let collection = operation == .buildIndex ? indexed.id : .system
+        let request = GroupRequest(operation, collection: collection, epoch: 2, body: ["index": 1])
+        let (database, context) = (group.replica.database, group.replica.context)
+        guard case .deferred(let read) = database.evaluate(request, context, mode: .cacheOnly).outcome else {
+            Issue.record("nothing had to be read")
+            return
+        }
+        let before = database.engine.statistics.cacheMisses
+        _ = read.run()
+        let prepared = database.engine.statistics.cacheMisses
+        _ = database.evaluate(request, context)
+        #expect(prepared - before > 5)
+        #expect(database.engine.statistics.cacheMisses - prepared <= 1)
     }
 
     @Test func aWriteThatPausesHearsOfTheLossOfOffice() throws {

@@ -3,11 +3,6 @@ import CairnQuery
 import CairnStorage
 
 extension Evaluator {
-    /// Bytes of documents that one step reads: some milliseconds' work.
-    private static let buildBytesMax = 1 << 20
-    /// Entries after which a step ends: a document with an array has many.
-    private static let buildEntriesMax = 2_000
-
     /// Reads some documents and writes the entries that they lack in an index which writes maintain already.
     ///
     /// Steps may be repeated and may be split between leaders: an entry that is there is not written again, and the
@@ -20,27 +15,8 @@ extension Evaluator {
         else { throw QueryError(.indexNotFound, "no such index in \(collection.descriptor.namespace)") }
         if index.isReady { return GroupReply(body: ["done": true, "scanned": 0]) }
 
-        let prefix = KeySpace.prefix(collection.id, .records)
-        var lower = prefix
-        if let resume = request.body["resume"]?.asBinary {
-            lower = prefix + resume.data
-        }
-        let upper = KeySpace.prefix(collection.id, IndexID(1))
-        let limit = min(max(request.body["steps"]?.intExactly ?? 250, 1), 100_000)
-
-        var records: [(key: [UInt8], document: Document)] = []
-        var bytes = 0
-        var isDone = true
-        let cursor = try view.range(lower: lower[...], upper: upper[...])
-        while try cursor.next() {
-            if records.count == limit || bytes >= Self.buildBytesMax {
-                isDone = false
-                lower = Array(cursor.key)
-                break
-            }
-            records.append((Array(cursor.key), Document(trusted: cursor.value)))
-            bytes += cursor.value.count
-        }
+        let step = try IndexBuildStep(request, of: collection, in: view)
+        var (records, next) = (step.records, step.next)
 
         // A step is one statement: what collides is found before anything is written. Documents of the step itself may
         // collide too, so the fields that it adds are remembered.
@@ -48,8 +24,8 @@ extension Evaluator {
         var fields: [ArraySlice<UInt8>: Int] = [:]
         var isMultikey = false
         for (position, record) in records.enumerated() {
-            if added.count >= max(limit, Self.buildEntriesMax) {
-                (isDone, lower) = (false, record.key)
+            if added.count >= step.entriesMax {
+                next = record.key
                 records.removeSubrange(position...)
                 break
             }
@@ -71,16 +47,16 @@ extension Evaluator {
         for entry in added { put(entry.key, entry.value[...]) }
         var flags = index.flags
         if isMultikey { flags.insert(.multikey) }
-        if isDone { flags.insert(.ready) }
+        if next == nil { flags.insert(.ready) }
         if flags != index.flags { try putSystem(.indexFlags(collection.id, index.id), [flags.rawValue]) }
         if isBatchFull { closeBatch(nowMilliseconds: context.nowMilliseconds) }
 
         var body = DocumentBuilder()
-        body.append("done", isDone)
+        body.append("done", next == nil)
         body.append("scanned", Int32(records.count))
-        if !isDone {
-            body.append("resume", .binary(Binary(lower.dropFirst(KeySpace.prefixBytes))))
-            body.append("slots", Int32(view.slots(of: collection, before: lower[...])))
+        if let next {
+            body.append("resume", .binary(Binary(next.dropFirst(KeySpace.prefixBytes))))
+            body.append("slots", Int32(view.slots(of: collection, before: next[...])))
         }
         return GroupReply(body: body.finish())
     }

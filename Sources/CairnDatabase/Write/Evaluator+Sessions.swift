@@ -133,7 +133,14 @@ extension Evaluator {
     }
 
     /// Records that one request looks at. There may be as many as clients ever had sessions, and others wait meanwhile.
-    private static let expiredAtOnce = 2_000
+    static let expiredAtOnce = 2_000
+
+    /// The records from where a request to expire some is to begin.
+    static func sessionRecords(for request: GroupRequest, in view: ReadView) throws -> RangeCursor {
+        let after = request.body["after"]?.asBinary.map { Array($0.data) + [0] }
+        let lower = SystemKey.prefix(.session) + (after ?? [])
+        return try view.range(lower: lower[...], upper: SystemKey.prefixEnd(.session)[...])
+    }
 
     /// Shrinks records that are old, and removes those that are older still.
     ///
@@ -143,14 +150,11 @@ extension Evaluator {
         let excess = Int64(clamping: ages.excess(context))
         let before = UInt64(clamping: (request.body["before"]?.int64Exactly ?? 0) - excess)
         let forget = UInt64(clamping: (request.body["forget"]?.int64Exactly ?? 0) - excess)
-        let after = request.body["after"]?.asBinary.map { Array($0.data) + [0] }
-        let lower = SystemKey.prefix(.session) + (after ?? [])
-        let upper = SystemKey.prefixEnd(.session)
         var shrunk: [(key: [UInt8], record: SessionRecord)] = []
         var removed: [[UInt8]] = []
         var count = 0
         var next: [UInt8]?
-        let cursor = try view.range(lower: lower[...], upper: upper[...])
+        let cursor = try Self.sessionRecords(for: request, in: view)
         while try cursor.next() {
             count += 1
             let (milliseconds, isExpired) = try SessionRecord.age(in: cursor.value)
@@ -166,7 +170,7 @@ extension Evaluator {
         }
         for (key, record) in shrunk { put(key, record.encoded()[...]) }
         for key in removed { delete(key) }
-        if after == nil { try forgetAdoptedSessions(context) }
+        if request.body["after"]?.asBinary == nil { try forgetAdoptedSessions(context) }
         if !shrunk.isEmpty || !removed.isEmpty { sessions.removeAll(keepingCapacity: true) }
         var body: Document = ["expired": Value(shrunk.count), "forgotten": Value(removed.count)]
         if let next { body.set("next", .binary(Binary(next))) }

@@ -104,12 +104,22 @@ struct WritePreparation: Sendable {
         if let session = request.session { _ = try? engine.get(SessionID(session).key.bytes) }
         prepared.found = [:]
         prepared.changes = [:]
+        if request.operation == .expireSessions {
+            try? readSessionRecords()
+            prepared.rounds = Self.roundsMax
+            return
+        }
         guard let collection else { return }
         _ = try? engine.get(CollectionTotals.key(collection.id)[...])
         if request.operation == .expireDocuments {
             // What cannot be read now is read in the evaluation.
             _ = try? Expiry(request, in: collection)?.records(
                 ReadView(engine: engine, version: nil), bytesMax: options.proposalBytesMax)
+            prepared.rounds = Self.roundsMax
+            return
+        }
+        if request.operation == .buildIndex {
+            try? readForIndexBuild(of: collection)
             prepared.rounds = Self.roundsMax
             return
         }

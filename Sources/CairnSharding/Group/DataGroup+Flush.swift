@@ -156,7 +156,7 @@ extension DataGroup {
         for (waiting, reason) in ended { finish(waiting, .failure(reason)) }
     }
 
-    private static let roomNanoseconds: UInt64 = 10_000_000
+    static let roomNanoseconds: UInt64 = 10_000_000
 
     private func goOn(_ waiting: Waiting) {
         if let reason = reasonToEnd(waiting) {

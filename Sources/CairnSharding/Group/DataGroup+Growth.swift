@@ -7,6 +7,8 @@ extension DataGroup {
         guard role.isLeader else { return [] }
         return database.collections(largerThan: bytes).filter { collection, _ in
             collection.isOutgrowable && collection.groups == [group.rawValue] && !collection.isSealed
+                // A few documents that change often fill tables too, with versions that the next merge drops.
+                && database.documentBytes(of: collection.id) ?? bytes > bytes / 16
         }
     }
 }

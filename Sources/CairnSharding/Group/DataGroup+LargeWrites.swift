@@ -58,9 +58,18 @@ extension DataGroup {
             end > ended
         else { return }
         isPausing = true
-        clock.schedule(afterNanoseconds: end - ended) { [weak self] in
-            self?.isPausing = false
-            self?.flush()
+        endPause(after: end - ended, atLatest: ended &+ LargeWritePace.pauseNanosecondsMax)
+    }
+
+    /// A pause lasts for as long as the engine is behind: at full pressure the small writes would wait, too.
+    private func endPause(after delay: UInt64, atLatest latest: UInt64) {
+        clock.schedule(afterNanoseconds: delay) { [weak self] in
+            guard let self else { return }
+            if clock.nanoseconds < latest, database.engine.writePressure >= LargeWritePace.pressureMax {
+                return endPause(after: Self.roomNanoseconds, atLatest: latest)
+            }
+            isPausing = false
+            flush()
         }
     }
 }

@@ -15,6 +15,8 @@ public final class LargeWritePace {
     /// What a byte adds to the pause: every node copies it into its log, its memtable and its tables.
     static let byteNanoseconds: UInt64 = 16
     static let groupsMax = 5
+    /// The engine's write pressure from which a pause goes on.
+    static let pressureMax = 0.5
     static let pauseNanosecondsMax: UInt64 = 1_000_000_000
 
     /// Large writes that have begun and have no answer yet.

@@ -1,0 +1,33 @@
+import CairnBSON
+import CairnStorage
+
+/// The documents whose entries one request puts into an index that is being filled.
+struct IndexBuildStep {
+    /// Bytes of documents that one step reads: some milliseconds' work.
+    private static let bytesMax = 1 << 20
+    /// Entries that any step may write: a document with an array has many.
+    private static let entriesLeast = 2_000
+
+    private(set) var records: [(key: [UInt8], document: Document)] = []
+    /// The key of the record behind them; nil when there is none.
+    private(set) var next: [UInt8]?
+    /// Entries after which it ends, though there are more records.
+    let entriesMax: Int
+
+    init(_ request: GroupRequest, of collection: CollectionState, in view: ReadView) throws {
+        var lower = KeySpace.prefix(collection.id, .records)
+        if let resume = request.body["resume"]?.asBinary { lower += resume.data }
+        let limit = min(max(request.body["steps"]?.intExactly ?? 250, 1), 100_000)
+        entriesMax = max(limit, Self.entriesLeast)
+        var bytes = 0
+        let cursor = try view.range(lower: lower[...], upper: KeySpace.prefix(collection.id, IndexID(1))[...])
+        while try cursor.next() {
+            guard records.count < limit, bytes < Self.bytesMax else {
+                next = Array(cursor.key)
+                return
+            }
+            records.append((Array(cursor.key), Document(trusted: cursor.value)))
+            bytes += cursor.value.count
+        }
+    }
+}
