@@ -7,8 +7,8 @@ import Synchronization
 /// Speaks for a node while one of its loops is held, from a thread and over connections of its own.
 ///
 /// Slices bound a loop's work, not its time: it may wait for a page, for the allocator or for a file. Peers would take
-/// that for the end of the node, and an election makes everybody wait longer than the loop would have. A process that is
-/// killed, stopped or cut off has no deputy either, so those are found out as soon as ever.
+/// that for the end of the node, and an election makes everybody wait longer than the loop would have. A process that
+/// is killed, stopped or cut off has no deputy either, so those are found out as soon as ever.
 final class Deputy: Sendable {
     private let thread = MultiThreadedEventLoopGroup(numberOfThreads: 1)
 

@@ -115,8 +115,8 @@ final class NodeStorage: Sendable {
 
     /// Keeps every other process out of the folder.
     ///
-    /// One that has it is given five seconds: a node that was killed keeps its files until the kernel has taken back its
-    /// memory, and whoever starts it again does not wait for that.
+    /// One that has it is given five seconds: a node that was killed keeps its files until the kernel has taken back
+    /// its memory, and whoever starts it again does not wait for that.
     ///
     /// - Throws: ``ConfigurationError`` when one has it.
     static func lock(_ directory: String, on fileSystem: PosixFileSystem) throws -> any FileLock {

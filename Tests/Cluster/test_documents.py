@@ -446,9 +446,10 @@ def test_all_batches_for_one_request(db, shared_cluster):
     left.close()
     deadline = time.monotonic() + 10
     while True:
-        with pytest.raises(OperationFailure) as failed:
-            stones.database.command("getMore", Int64(cursor), collection="stones", batchSize=1)
-        if failed.value.code == 43:
+        # Until the node has noticed, the cursor answers or is in use.
+        reply = stones.database.command("getMore", Int64(cursor), check=False, collection="stones", batchSize=1)
+        if reply.get("code") == 43:
             break
-        assert time.monotonic() < deadline, failed.value
+        assert not reply["ok"] or reply["cursor"]["id"] == cursor, "it was read to its end instead"
+        assert time.monotonic() < deadline, reply.get("errmsg", "the cursor is still there")
         time.sleep(0.05)

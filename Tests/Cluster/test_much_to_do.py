@@ -136,7 +136,8 @@ class Beside:
     def last_words(self):
         """How the nodes' logs end."""
         logs = sorted(pathlib.Path(self.cluster.directory).glob("node-*/log"))
-        return "\n".join(f"{log.parent.name}: {line[:300]}" for log in logs for line in log.read_text().splitlines()[-4:])
+        return "\n".join(
+            f"{log.parent.name}: {line[:300]}" for log in logs for line in log.read_text().splitlines()[-4:])
 
     def processes(self):
         return [pathlib.Path("/proc", path.read_text().strip()) for path in sorted(

@@ -5,8 +5,8 @@ import CairnStorage
 /// Writes the files of a snapshot that a leader streams to this replica.
 ///
 /// It takes bytes in order only and answers each message with the byte that it wants next, so that lost, repeated and
-/// reordered chunks change nothing. Files are synced as they grow, so that no sync keeps the disk from the log for long.
-/// Nothing of it counts until ``finish()`` said so and the host installed the directory.
+/// reordered chunks change nothing. Files are synced as they grow, so that no sync keeps the disk from the log for
+/// long. Nothing of it counts until ``finish()`` said so and the host installed the directory.
 final class SnapshotReceiver {
     let sender: NodeID
     let transfer: SnapshotTransfer

@@ -29,8 +29,8 @@ extension DataGroup {
         return true
     }
 
-    /// Has a write wait for room. One that had its turn, went to the readers first, and finds the room taken gets its old
-    /// place back: from the end of the queue the same could happen to it again and again.
+    /// Has a write wait for room. One that had its turn, went to the readers first, and finds the room taken gets its
+    /// old place back: from the end of the queue the same could happen to it again and again.
     func queueForRoom(_ waiting: Waiting) {
         if waiting.place == 0 {
             lastPlace += 1

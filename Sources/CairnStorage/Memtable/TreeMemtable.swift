@@ -2,8 +2,8 @@ import Synchronization
 
 /// A memtable over an ``OrderedTree``.
 ///
-/// A short lock guards the tree while it grows: one thread writes, and the threads of queries read. A frozen memtable is
-/// read without it.
+/// A short lock guards the tree while it grows: one thread writes, and the threads of queries read. A frozen memtable
+/// is read without it.
 ///
 /// Safety (`@unchecked Sendable`): `tree` and `ranges` are touched under `lock` until `isFrozen`, and only read after.
 final class TreeMemtable: Memtable, @unchecked Sendable {
@@ -173,8 +173,8 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
 
 /// Walks a memtable that may be growing: it remembers its entry, which never moves, and finds its place again by it.
 ///
-/// A long walk takes many entries each time that it has the lock. Otherwise it would have the lock for much of its time,
-/// and whenever its thread lost the processor then, the loop that writes would wait.
+/// A long walk takes many entries each time that it has the lock. Otherwise it would have the lock for much of its
+/// time, and whenever its thread lost the processor then, the loop that writes would wait.
 private final class TreeMemtableIterator: InternalIterator {
     private let memtable: TreeMemtable
     private var position: OrderedTree.Position?
