@@ -84,7 +84,7 @@ final class PeerNetwork: Sendable {
                 })
         }
         let first = loops[0].eventLoop
-        // The deputy's calls itself bulk: every build takes that, and nothing depends on its beginning or end.
+        // The deputy connects as `.bulk`: every build accepts that, and no group reacts when it breaks.
         return Peer(
             address: node.peerAddress, raft: connection(on: first, for: .raft), bulk: connection(on: first, for: .bulk),
             deputy: connection(on: deputyLoop, for: .bulk),

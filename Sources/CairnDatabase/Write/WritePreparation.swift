@@ -105,6 +105,7 @@ struct WritePreparation: Sendable {
         prepared.found = [:]
         prepared.changes = [:]
         if request.operation == .expireSessions {
+            // The evaluation meets the same error, and reports it.
             try? readSessionRecords()
             prepared.rounds = Self.roundsMax
             return
@@ -119,6 +120,7 @@ struct WritePreparation: Sendable {
             return
         }
         if request.operation == .buildIndex {
+            // The evaluation meets the same error, and reports it.
             try? readForIndexBuild(of: collection)
             prepared.rounds = Self.roundsMax
             return

@@ -10,8 +10,8 @@ import Synchronization
 /// Frees the blocks of removed files for threads that must not wait.
 ///
 /// Whoever takes the last name or descriptor from a file waits until the file system has freed its blocks, and where
-/// that discards them, until the disk has. So such a thread leaves the last descriptor to another one. The name goes at
-/// once either way, and a process that ends closes what is left.
+/// that discards them, until the disk has. So such a thread leaves the last descriptor to another one. The name goes
+/// at once either way, and a process that ends closes what is left.
 public enum FileReaper {
     /// Descriptors that wait; with more, a thread closes its own.
     private static let waitingMax = 256

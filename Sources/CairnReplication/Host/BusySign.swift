@@ -20,7 +20,7 @@ extension GroupHost {
     func excuse(_ peer: NodeID) {
         guard let link = links.firstIndex(where: { $0.peer == peer }) else { return }
         let timeout = options.raft.electionTimeout.nanoseconds
-        // Or the groups that wake when the host's patience ends would begin to have their own.
+        // Quiet groups wake when the host stops waiting, and must not wait all over again.
         guard links[link].watch.excuse(at: patience, timeout: timeout) else { return }
         for replica in active where replica.failure == nil { replica.core.excuse(peer) }
     }

@@ -61,7 +61,7 @@ extension DataGroup {
         endPause(after: end - ended, atLatest: ended &+ LargeWritePace.pauseNanosecondsMax)
     }
 
-    /// A pause lasts for as long as the engine is behind: at full pressure the small writes would wait, too.
+    /// A pause goes on while the engine is behind, up to `latest`: at full pressure small writes would wait, too.
     private func endPause(after delay: UInt64, atLatest latest: UInt64) {
         clock.schedule(afterNanoseconds: delay) { [weak self] in
             guard let self else { return }

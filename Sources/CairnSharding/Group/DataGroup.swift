@@ -55,6 +55,7 @@ public final class DataGroup {
     var unfinished: Deque<Waiting> = []
     /// Writes of large documents that wait until there is room for one, in the order of their arrival.
     var crowded: Deque<Waiting> = []
+    /// The last ``Waiting/place`` that was given out.
     var lastPlace: UInt64 = 0
     /// Whether it is their turn, and not that of the unfinished ones.
     var crowdedGoFirst = false

@@ -201,12 +201,14 @@ private final class TreeMemtableIterator: InternalIterator {
         stretch &+= 1
         if ahead.isEmpty, stretch >= Self.aheadCounts.lowerBound {
             let count = min(stretch, Self.aheadCounts.upperBound)
+            // Safe: only a valid iterator is moved, and that has a position.
             memtable.readAhead(count, from: position!, seenChanges: seenChanges, into: &ahead)
         }
         if let next = ahead.popLast() { return show(next) }
         show(memtable.step(forward: true, from: position!, entry: entry!, seenChanges: &seenChanges))
     }
     override func previous() {
+        // Safe: only a valid iterator is moved, and `show` makes it that together with position and entry.
         jump(to: memtable.step(forward: false, from: position!, entry: entry!, seenChanges: &seenChanges))
     }
 
