@@ -190,7 +190,7 @@ import Testing
             let outcome = trial.run()
             guard room == 1 << 20 else {
                 #expect(group.database.conclude(outcome, group.context) == nil)
-                #expect(outcome.preparedWrite?.changes[0] != nil, "what took long is not done again")
+                #expect(outcome.preparedWrite?.done[0] != nil, "what took long is not done again")
                 continue
             }
             guard case .failure(.error(let error))? = group.database.conclude(outcome, group.context) else {

@@ -56,16 +56,15 @@ extension Evaluator {
                 try requireRoom(for: found.document)
                 if !returnsNew { image = try Self.project(found.document, projection, statement.filter) }
                 // The new document is projected before it is known to be written, so that an error leaves no trace.
-                let known = prepared?.changes[0]
                 let outcome = try replace(
-                    found.document, statement, record: found.key, in: collection, known: known
+                    found.document, statement, at: 0, record: found.key, in: collection
                 ) { new throws in
                     if returnsNew { image = try Self.project(new, projection, statement.filter) }
                 }
                 result.n = 1
                 result.nModified = outcome.isModified ? 1 : 0
             } else if statement.isUpsert {
-                let inserted = try upsert(statement, into: collection, context)
+                let inserted = try upsert(statement, at: 0, into: collection, context)
                 result = StatementResult(n: 1, nModified: 0, upserted: inserted["_id"])
                 if returnsNew { image = try Self.project(inserted, projection, statement.filter) }
             }

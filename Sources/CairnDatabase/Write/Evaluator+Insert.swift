@@ -37,7 +37,8 @@ extension Evaluator {
                 guard let key else { throw Self.badID(document) }
                 try requireRoom(for: document)
                 try insert(
-                    document, record: key, into: collection, isAbsent: place < isAbsent.count && isAbsent[place])
+                    document, at: index, record: key, into: collection, validation: validation(of: collection),
+                    isAbsent: place < isAbsent.count && isAbsent[place])
                 run.count(index, StatementResult())
                 run.executed(index, StatementResult())
             }
@@ -73,7 +74,8 @@ extension Evaluator {
     ///
     /// - Parameter isAbsent: whether the engine is known not to have the key, so that only the tip can.
     func insert(
-        _ document: Document, record key: [UInt8], into collection: CollectionState, isAbsent: Bool = false
+        _ document: Document, at index: Int, record key: [UInt8], into collection: CollectionState,
+        validation: DocumentValidation?, isAbsent: Bool = false
     ) throws {
         guard document.byteCount <= options.documentBytesMax else { throw Self.tooLarge(document) }
         // Entries of indexes have it in them, too.
@@ -86,7 +88,9 @@ extension Evaluator {
             throw QueryError.duplicateKey(
                 namespace: collection.descriptor.namespace, index: "_id_", pattern: ["_id": 1], value: ["_id": id])
         }
-        try validation(of: collection)?.check(document, replacing: nil)
+        if let validation {
+            try work(.validation, on: document, of: index) { try validation.check(document, replacing: nil) }
+        }
         let room = try makeRoom(for: document, in: collection)
         if collection.indexes.isEmpty {
             put(key, document.bytes)

@@ -35,16 +35,22 @@ extension Evaluator {
         let records = matches.records(behind: result.after)
         if records.isEmpty, !matches.isComplete { throw Unprepared(statement: statement.index, after: result.after) }
 
-        let steps = stepsLeft
+        let (filter, steps) = (statement.filter, stepsLeft)
         for place in records.indices {
             let record = records[place]
             let stepsBefore = stepsLeft
             if let bytes = try view.get(record[...]) {
                 let document = Document(trusted: bytes)
                 do {
-                    if try known == nil || statement.filter.isAlwaysTrue || statement.filter.matches(document) {
-                        try change(document, record, &result)
-                    }
+                    let isMatch =
+                        try known == nil || filter.isAlwaysTrue
+                        || work(.match, on: document, of: statement.index) { try filter.matches(document) }
+                    if isMatch { try change(document, record, &result) }
+                } catch is Unprepared where place > records.startIndex {
+                    // The next share begins with this document.
+                    keep(matches, of: statement.index)
+                    run.pause(at: statement.index, result)
+                    return result
                 } catch {
                     // Should the write be sent again, it must meet the same error, and not what was changed before it.
                     if hasWritten { run.remember(result, at: statement.index) }

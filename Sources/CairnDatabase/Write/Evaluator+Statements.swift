@@ -221,7 +221,7 @@ extension Evaluator {
         } catch is NoRoomYet {
             waitsForRoom = true
             run.rest(before: index)
-        } catch let need as Unprepared where hasWritten {
+        } catch let need as Unprepared where hasWritten && need.work == nil {
             // It begins anew with this statement, and nothing written, once what the former ones wrote is applied.
             run.pause(at: need.statement, nil)
         } catch  where isToBePutAside || ReadLimit.isReached(error) || error is Unprepared {

@@ -58,6 +58,14 @@ struct UpdateStatement {
             throw QueryError(.failedToParse, "multi update is not supported for replacement-style update")
         }
     }
+
+    /// What becomes of a document that matches.
+    func outcome(for old: Document, validation: DocumentValidation?) throws -> Update.Outcome {
+        let index = try update.positionalPath.flatMap { try filter.matchedArrayIndex(in: old, arrayPath: $0) }
+        let outcome = try update.apply(to: old, matchedIndex: index)
+        if outcome.isModified { try validation?.check(outcome.document, replacing: old) }
+        return outcome
+    }
 }
 
 extension Evaluator {
@@ -87,9 +95,11 @@ extension Evaluator {
                 var result = StatementResult(n: 0)
                 if statement.isMulti {
                     let many = StatementAboutMany(index, statement, in: collection)
+                    let place = run.canPause ? index : nil
                     result = try forEachMatch(of: many, in: &run, context) { old, key, result throws in
+                        let outcome = try replace(old, statement, at: place, record: key, in: collection)
                         result.n += 1
-                        if try replace(old, statement, record: key, in: collection).isModified { result.nModified += 1 }
+                        if outcome.isModified { result.nModified += 1 }
                     }
                     if run.isPaused { return }
                 } else if let found = try firstMatch(
@@ -98,14 +108,12 @@ extension Evaluator {
                 {
                     try requireRoom(for: found.document.byteCount > document.byteCount ? found.document : document)
                     result.n = 1
-                    let known = prepared?.changes[index]
-                    let outcome = try replace(
-                        found.document, statement, record: found.key, in: collection, known: known)
+                    let outcome = try replace(found.document, statement, at: index, record: found.key, in: collection)
                     result.nModified = outcome.isModified ? 1 : 0
                 }
                 if result.n == 0, statement.isUpsert {
                     try requireRoom(for: document)
-                    let inserted = try upsert(statement, into: collection, context)
+                    let inserted = try upsert(statement, at: index, into: collection, context)
                     result = StatementResult(n: 1, nModified: 0, upserted: inserted["_id"])
                     run.addUpserted(index, inserted["_id"] ?? .null)
                 }
@@ -119,23 +127,18 @@ extension Evaluator {
     /// Changes one document as the statement says; nothing is written when nothing changes.
     ///
     /// - Parameters:
-    ///   - known: what it comes to, worked out before.
+    ///   - index: the statement's place in the request; nil when it cannot be put aside.
     ///   - willWrite: told of the result before anything is written; may throw to prevent it.
     func replace(
-        _ old: Document, _ statement: UpdateStatement, record: [UInt8], in collection: CollectionState,
-        known: PreparedChange? = nil, willWrite: (Document) throws -> Void = { _ in }
+        _ old: Document, _ statement: UpdateStatement, at index: Int?, record: [UInt8], in collection: CollectionState,
+        willWrite: (Document) throws -> Void = { _ in }
     ) throws -> Update.Outcome {
-        var index: Int?
-        if let path = statement.update.positionalPath {
-            index = try statement.filter.matchedArrayIndex(in: old, arrayPath: path)
-        }
-        let isKnown = known?.old.bytes == old.bytes
-        let outcome = try isKnown ? known!.outcome : statement.update.apply(to: old, matchedIndex: index)
+        let validation = validation(of: collection)
+        let outcome = try work(.change, on: old, of: index) { try statement.outcome(for: old, validation: validation) }
         guard outcome.isModified else {
             try willWrite(outcome.document)
             return outcome
         }
-        if !isKnown { try validation(of: collection)?.check(outcome.document, replacing: old) }
         let place = try place(of: record, in: collection)
         if collection.indexes.isEmpty {
             try willWrite(outcome.document)
@@ -154,14 +157,18 @@ extension Evaluator {
 
     /// Inserts the document that an update without a match asks for.
     func upsert(
-        _ statement: UpdateStatement, into collection: CollectionState, _ context: EvaluationContext
+        _ statement: UpdateStatement, at index: Int, into collection: CollectionState, _ context: EvaluationContext
     ) throws -> Document {
         let seconds = UInt32(truncatingIfNeeded: context.nowMilliseconds / 1_000)
-        let document = try (statement.supplied ?? statement.update).upsertDocument(
-            filter: statement.supplied == nil ? statement.filter : .all,
-            newID: .objectID(objectIDs.next(seconds: seconds)))
+        let (id, validation) = (objectIDs.next(seconds: seconds), validation(of: collection))
+        let document = try work(.upsert, on: Document(), of: index) {
+            let document = try (statement.supplied ?? statement.update).upsertDocument(
+                filter: statement.supplied == nil ? statement.filter : .all, newID: .objectID(id))
+            try validation?.check(document, replacing: nil)
+            return document
+        }
         guard let key = try recordKeyForInsertion(of: document, into: collection) else { throw Self.badID(document) }
-        try insert(document, record: key, into: collection)
+        try insert(document, at: index, record: key, into: collection, validation: nil)
         return document
     }
 
@@ -192,7 +199,12 @@ extension Evaluator {
         let source = RecordSource(view: view, collection: collection, access: plan.access)
         var best: (sortKey: [UInt8], key: [UInt8], document: Document)?
         while try source.next() {
-            guard try filter.isAlwaysTrue || filter.matches(source.document) else { continue }
+            if record != nil, !filter.isAlwaysTrue {
+                let document = source.document
+                guard try work(.match, on: document, of: statement, { try filter.matches(document) }) else { continue }
+            } else {
+                guard try filter.isAlwaysTrue || filter.matches(source.document) else { continue }
+            }
             guard let sort, !sort.isEmpty, !plan.providesSort else { return (source.key, source.document) }
             let key = try sort.sortKey(of: source.document)
             if let best, ByteOrder.compare(best.sortKey, key[...]) <= 0 { continue }

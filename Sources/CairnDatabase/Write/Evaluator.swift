@@ -68,6 +68,8 @@ final class Evaluator {
     let limit = ReadLimit(mayUseDisk: true, isMetered: true)
     /// Counts the steps of the request at hand.
     private var meter = WorkMeter()
+    /// Those that other threads took for the results that it has used.
+    var stepsElsewhere = 0
     /// What was found out about it beforehand.
     private(set) var prepared: PreparedWrite?
     /// Whether there are threads for what takes long, so that nobody need wait for it here.
@@ -165,7 +167,7 @@ final class Evaluator {
     func beginStatement(_ index: Int) {
         cost &+= Self.statementCost
         // Where its document is has been found out, so that it is soon done.
-        let goesOn = mode == .any || prepared?.found[index] != nil || prepared?.changes[index] != nil
+        let goesOn = mode == .any || prepared?.found[index] != nil || prepared?.done[index] != nil
         limit.setMayUseDisk(goesOn)
         // One of many that needs long is soon looked for together with those behind it.
         let steps = isOneOfMany ? options.stepsAtOnce / 10 : options.stepsAtOnce
@@ -199,7 +201,7 @@ final class Evaluator {
     }
 
     /// Steps that the request at hand may still take.
-    var stepsLeft: Int { meter.stepsLeft }
+    var stepsLeft: Int { meter.stepsLeft - stepsElsewhere }
 
     /// Whether the request at hand has written anything.
     var hasWritten: Bool { (openPosition, batch.count) != began }
@@ -265,6 +267,7 @@ final class Evaluator {
         self.mode = mode
         isOneOfMany = request.documents.count > 8
         cost = 0
+        stepsElsewhere = 0
         bytesWritten = 0
         self.share = share
         resting = nil

@@ -17,8 +17,8 @@ public struct PreparedWrite: Sendable {
     var matches: (statement: Int, found: Matches)?
     /// Where the documents are that statements about one each mean.
     var found: [Int: FoundRecords] = [:]
-    /// What changes come to that take long to work out.
-    var changes: [Int: PreparedChange] = [:]
+    /// What takes long to work out from their documents.
+    var done: [Int: [DocumentWork.Kind: DocumentWork.Done]] = [:]
     /// How often the same statement was prepared. After a few times the write goes on wherever it leads: its documents
     /// change too fast.
     var rounds = 0
@@ -32,12 +32,6 @@ public struct PreparedWrite: Sendable {
     public var isBegun: Bool { run != nil }
 }
 
-/// What a statement makes of a document, for as long as that is what it was.
-struct PreparedChange: Sendable {
-    let old: Document
-    let outcome: Update.Outcome
-}
-
 /// Thrown by a statement that has written nothing and has to wait; see ``Evaluator/hasRoomForLargeDocument``.
 struct NoRoomYet: Error {}
 
@@ -47,4 +41,6 @@ struct Unprepared: Error {
     let statement: Int
     /// The record that it has come to, if it is about many documents and has begun.
     let after: [UInt8]?
+    /// What it has to work out, if it has found its document.
+    var work: DocumentWork?
 }

@@ -8,6 +8,8 @@ struct FoundRecords: Sendable {
     var records: [[UInt8]] = []
     /// Whether no others matched.
     var isComplete = true
+    /// The record on which the filter failed before any had matched.
+    var failure: (record: [UInt8], error: QueryError)?
     /// What was proposed after that may have changed it; see ``RecentRecords``.
     let since: TipPosition
 }
@@ -56,7 +58,15 @@ struct StatementSearch {
         var matches = FoundRecords(since: since)
         var keys: [[UInt8]] = []
         while try source.next() {
-            guard try filter.isAlwaysTrue || filter.matches(source.document) else { continue }
+            do {
+                guard try filter.isAlwaysTrue || filter.matches(source.document) else { continue }
+            } catch let error as QueryError where WorkMeter.current?.isSpent != true {
+                // A sort has to see all of them, so its matches so far count for nothing.
+                if sort != nil { matches.records = [] }
+                if matches.records.isEmpty { matches.failure = (source.key, error) }
+                matches.isComplete = false
+                break
+            }
             guard let sort else {
                 if matches.records.count == Self.recordsMax {
                     matches.isComplete = false
@@ -212,6 +222,8 @@ extension Evaluator {
             guard let bytes = try view.get(key[...]) else { return .unknown }
             try consider(key, Document(trusted: bytes))
             if sort?.isEmpty ?? true { return .match(key: key, document: best!.document) }
+        } else if let failure = found.failure, !changed.contains(failure.record) {
+            throw failure.error
         } else if !found.isComplete {
             return .unknown
         }

@@ -3,13 +3,32 @@ import CairnStorage
 
 // What a node asks of itself has no statements. Its blocks are fetched all the same, or the loop would wait for each.
 extension WritePreparation {
-    func readSessionRecords() throws {
+    /// Errors are left to the evaluation, which meets them again and reports them.
+    ///
+    /// - Returns: whether the request is such work.
+    func readForUpkeep() -> Bool {
+        switch (request.operation, collection) {
+        case (.expireSessions, _): try? readSessionRecords()
+        case (.buildIndex, let collection?): try? readForIndexBuild(of: collection)
+        case (.expireDocuments, let collection?):
+            _ = try? Expiry(request, in: collection)?.records(
+                ReadView(engine: engine, version: nil), bytesMax: options.proposalBytesMax)
+        case (.adopt, let collection?):
+            for key in request.documents.compactMap({ $0["k"]?.asBinary }) {
+                _ = try? engine.get(collection.recordKey(ofCopied: key.data))
+            }
+        default: return false
+        }
+        return true
+    }
+
+    private func readSessionRecords() throws {
         let cursor = try Evaluator.sessionRecords(for: request, in: ReadView(engine: engine, version: nil))
         var count = 0
         while count < Evaluator.expiredAtOnce, try cursor.next() { count += 1 }
     }
 
-    func readForIndexBuild(of collection: CollectionState) throws {
+    private func readForIndexBuild(of collection: CollectionState) throws {
         guard let number = request.body["index"]?.int64Exactly.flatMap({ UInt16(exactly: $0) }),
             let index = collection.index(IndexID(number))
         else { return }

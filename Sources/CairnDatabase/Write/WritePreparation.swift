@@ -46,7 +46,10 @@ struct WritePreparation: Sendable {
         let meter = WorkMeter(memory: memory, interruption: interruption, isOverdue: isOverdue)
         var prepared = known
         prepared.hasReaders = true
-        if case .statement(let need) = purpose {
+        if case .statement(let need) = purpose, let work = need.work {
+            prepared.done = prepared.done.filter { $0.key >= need.statement }
+            prepared.done[need.statement, default: [:]][work.kind] = try work.run(options, interruption, isOverdue)
+        } else if case .statement(let need) = purpose {
             try meter.run { () throws in try prepare(need, &prepared) }
         } else {
             prepared.rounds = known.rounds > 0 && known.preparedFrom == first ? known.rounds + 1 : 1
@@ -57,9 +60,7 @@ struct WritePreparation: Sendable {
         }
         try meter.checkEnd()
         // The evaluation would take it all the same, without asking.
-        if isTrial, memory.hasRefused {
-            throw QueryError(.exceededMemoryLimit, "the write needs more memory than the queries of this node leave")
-        }
+        if isTrial, memory.hasRefused { throw DocumentWork.outOfMemory }
         prepared.isWhole = prepared.rounds >= Self.roundsMax
         return prepared
     }
@@ -103,35 +104,14 @@ struct WritePreparation: Sendable {
     private func read(_ prepared: inout PreparedWrite, _ isOverdue: (@Sendable () -> Bool)?) throws {
         if let session = request.session { _ = try? engine.get(SessionID(session).key.bytes) }
         prepared.found = [:]
-        prepared.changes = [:]
-        if request.operation == .expireSessions {
-            // The evaluation meets the same error, and reports it.
-            try? readSessionRecords()
+        prepared.done = [:]
+        if let collection { _ = try? engine.get(CollectionTotals.key(collection.id)[...]) }
+        if readForUpkeep() {
             prepared.rounds = Self.roundsMax
             return
         }
         guard let collection else { return }
-        _ = try? engine.get(CollectionTotals.key(collection.id)[...])
-        if request.operation == .expireDocuments {
-            // What cannot be read now is read in the evaluation.
-            _ = try? Expiry(request, in: collection)?.records(
-                ReadView(engine: engine, version: nil), bytesMax: options.proposalBytesMax)
-            prepared.rounds = Self.roundsMax
-            return
-        }
-        if request.operation == .buildIndex {
-            // The evaluation meets the same error, and reports it.
-            try? readForIndexBuild(of: collection)
-            prepared.rounds = Self.roundsMax
-            return
-        }
-        if request.operation == .adopt {
-            for key in request.documents.compactMap({ $0["k"]?.asBinary }) {
-                _ = try? engine.get(collection.recordKey(ofCopied: key.data))
-            }
-            prepared.rounds = Self.roundsMax
-            return
-        }
+        let validation = request.body["bypassDocumentValidation"]?.isTruthy ?? false ? nil : collection.validation
         let limit = ReadLimit(mayUseDisk: true, isMetered: true)
         var search = StatementSearch(
             view: ReadView(engine: engine, version: nil, limit: limit), collection: collection, since: since)
@@ -144,7 +124,11 @@ struct WritePreparation: Sendable {
             do {
                 if request.operation == .insert {
                     try readForInsertion(of: statement, into: collection)
-                    if isTrial { try validate(statement, in: collection, isOverdue) }
+                    guard isTrial, let validation else { continue }
+                    let work = DocumentWork(kind: .validation, input: statement) {
+                        try validation.check(statement, replacing: nil)
+                    }
+                    try attempt(work, of: index, &prepared, isOverdue)
                 } else if let change = try add(statement, at: index, to: &search, in: collection) {
                     statements[index] = change
                 }
@@ -169,8 +153,12 @@ struct WritePreparation: Sendable {
                 let record = search.found[index]?.records.first ?? statement.find.record.map(collection.recordKey(id:)),
                 let bytes = try engine.get(record)
             else { continue }
+            let old = Document(trusted: bytes)
+            let work = DocumentWork(kind: .change, input: old) {
+                try statement.outcome(for: old, validation: validation)
+            }
             do {
-                prepared.changes[index] = try change(Document(trusted: bytes), statement, in: collection, isOverdue)
+                try attempt(work, of: index, &prepared, isOverdue)
             } catch let dear as TooDear {
                 guard index > first else { throw dear }
                 prepared.found = prepared.found.filter { $0.key < index }
@@ -214,61 +202,18 @@ struct WritePreparation: Sendable {
     /// Thrown for a statement that would take longer than all other writes of the group can wait.
     private struct TooDear: Error { let error: QueryError }
 
-    /// Works a change out.
+    /// Tries what an evaluation is to do, and keeps the result unless it is quicker to do it again.
     ///
-    /// - Returns: nil when that is quicker than to compare the documents later, or when the change fails.
-    private func change(
-        _ old: Document, _ statement: UpdateStatement, in collection: CollectionState,
-        _ isOverdue: (@Sendable () -> Bool)?
-    ) throws -> PreparedChange? {
-        let validation = request.body["bypassDocumentValidation"]?.isTruthy ?? false ? nil : collection.validation
-        return try bounded(isOverdue) {
-            guard try statement.filter.isAlwaysTrue || statement.filter.matches(old) else { return nil }
-            let index = try statement.update.positionalPath.flatMap {
-                try statement.filter.matchedArrayIndex(in: old, arrayPath: $0)
-            }
-            let outcome = try statement.update.apply(to: old, matchedIndex: index)
-            if outcome.isModified { try validation?.check(outcome.document, replacing: old) }
-            return PreparedChange(old: old, outcome: outcome)
-        }
-    }
-
-    private func validate(
-        _ document: Document, in collection: CollectionState, _ isOverdue: (@Sendable () -> Bool)?
-    ) throws {
-        _ = try bounded(isOverdue) {
-            try collection.validation?.check(document, replacing: nil)
-            return nil
-        }
-    }
-
-    /// Tries what an evaluation is to do on a loop, with the steps that it has there.
-    ///
-    /// - Returns: what came of it, if it took so long that the evaluation had better go by it.
     /// - Throws: ``TooDear``.
-    private func bounded(
-        _ isOverdue: (@Sendable () -> Bool)?, _ work: () throws -> PreparedChange?
-    ) throws -> PreparedChange? {
-        let memory = MemoryAccount(bytesMax: .max, parent: options.queryMemory)
-        let meter = WorkMeter(
-            steps: options.writeStepsMax, memory: memory, interruption: interruption, isOverdue: isOverdue)
-        var result: PreparedChange?
-        var steps = 0
-        do {
-            result = try meter.run { () throws in
-                defer { steps = options.writeStepsMax - meter.stepsLeft }
-                return try work()
-            }
-        } catch  where !meter.isSpent {
-            // Its evaluation meets the same error.
+    private func attempt(
+        _ work: DocumentWork, of statement: Int, _ prepared: inout PreparedWrite, _ isOverdue: (@Sendable () -> Bool)?
+    ) throws {
+        let done: DocumentWork.Done
+        do { done = try work.run(options, interruption, isOverdue) } catch let error as QueryError {
+            throw TooDear(error: error)
         }
-        if let error = meter.error { throw TooDear(error: error) }
-        if memory.hasRefused {
-            throw TooDear(
-                error: QueryError(
-                    .exceededMemoryLimit, "the write needs more memory than the queries of this node leave"))
-        }
-        return steps > options.stepsAtOnce / 10 ? result : nil
+        if done.isTooCostly, case .failure(let error) = done.result { throw TooDear(error: error) }
+        if done.steps > options.stepsAtOnce / 10 { prepared.done[statement] = [work.kind: done] }
     }
 
     /// Whether the documents of the statement are looked for when its turn comes.

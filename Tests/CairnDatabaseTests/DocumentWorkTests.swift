@@ -1,0 +1,112 @@
+import CairnBSON
+import CairnQuery
+import Testing
+
+@testable import CairnDatabase
+
+/// Writes whose expressions take long for one document.
+@Suite struct DocumentWorkTests {
+    let group: TestGroup
+
+    /// Comes to `n`, in at least as many steps.
+    private static let count: Value = [
+        "$reduce": ["input": ["$range": [0, "$n"]], "initialValue": 0, "in": ["$add": ["$$value", 1]]]
+    ]
+    private static let failing: Value = ["$divide": [1, ["$subtract": [count, "$n"]]]]
+    private static let n: Value = 30_000
+
+    init() throws {
+        var options = GroupDatabaseOptions()
+        options.stepsOfDocumentAtOnce = 25_000
+        group = try TestGroup(options: options)
+    }
+
+    private func start() throws {
+        try group.start()
+        for id in 0..<3 { try group.insert(["_id": Value(id), "n": Self.n]) }
+    }
+
+    /// Carries a write out as a node does.
+    ///
+    /// - Returns: its reply, and what other threads have worked out for it, with the `_id` of each document.
+    private func run(
+        _ operation: GroupOperation, _ statements: [Document], meanwhile: () throws -> Void = {}
+    ) throws -> (reply: Document, elsewhere: [DocumentWork.Kind: Set<Value>]) {
+        let request = group.request(operation, [:], statements, session: .test(1, 1))
+        var prepared: PreparedWrite?
+        var elsewhere: [DocumentWork.Kind: Set<Value>] = [:]
+        for _ in 0..<100 {
+            switch try group.step(request, .cacheOnly, &prepared) {
+            case .reply(let reply): return (reply.body, elsewhere)
+            case .failure(let failure): throw failure
+            case nil: try meanwhile()
+            }
+            for (kind, done) in (prepared?.done ?? [:]).values.joined() {
+                elsewhere[kind, default: []].insert(done.input["_id"] ?? .null)
+            }
+        }
+        throw DatabaseError(.malformed, "the write does not end")
+    }
+
+    @Test(arguments: ["v", "n"])
+    func F03_eachOfManyDocumentsIsTestedAndChangedElsewhere(field: String) throws {
+        try start()
+        var change = Document()
+        change.set(field, Self.count)
+        let (reply, elsewhere) = try run(
+            .update, [["q": ["$expr": Self.count], "u": [["$set": .document(change)]], "multi": true]])
+        #expect(reply["n"] == 3 && reply["nModified"] == (field == "v" ? 3 : 0))
+        #expect(elsewhere == [.match: [0, 1, 2], .change: [0, 1, 2]])
+        #expect(try group.find([:]).allSatisfy { $0[field] == Self.n })
+    }
+
+    @Test func anUpsertIsMadeElsewhereAndWhatCameBeforeItHappensOnce() throws {
+        try start()
+        let (reply, elsewhere) = try run(
+            .update,
+            [
+                ["q": ["_id": 0], "u": ["$inc": ["k": 1]]],
+                ["q": ["n": Self.n, "new": true], "u": [["$set": ["v": Self.count]]], "upsert": true],
+            ])
+        #expect(reply["n"] == 2 && elsewhere[.upsert] != nil)
+        #expect(try group.ids(["v": Self.n]) == [reply["upserted"]?.asArray?[0]?.asDocument?["_id"]])
+        #expect(try group.ids(["k": 1]) == [0])
+    }
+
+    @Test func newDocumentsAreValidatedElsewhere() throws {
+        try group.start(validator: ["$expr": ["$eq": [Self.count, Self.n]]])
+        let (reply, elsewhere) = try run(.insert, [["_id": 0, "n": Self.n], ["_id": 1, "n": 30_001]])
+        #expect(reply["n"] == 1 && reply["writeErrors"]?.asArray?[0]?.asDocument?["code"] == 121)
+        #expect(elsewhere == [.validation: [0, 1]])
+    }
+
+    @Test func anErrorIsAResultToo() throws {
+        try start()
+        let (reply, elsewhere) = try run(.update, [["q": ["_id": 1], "u": [["$set": ["v": Self.failing]]]]])
+        #expect(reply["n"] == 0 && reply["writeErrors"]?.asArray?.count == 1)
+        #expect(elsewhere == [.change: [1]])
+    }
+
+    @Test(arguments: [false, true])
+    func aFilterFailsOnlyWhileTheDocumentThatFailedItIsThere(isDeleted: Bool) throws {
+        try start()
+        var rounds = 0
+        let (reply, _) = try run(.update, [["q": ["$expr": Self.failing], "u": ["$set": ["v": 1]]]]) {
+            rounds += 1
+            if isDeleted { try group.delete([:]) }
+        }
+        #expect(reply["n"] == 0 && (reply["writeErrors"]?.asArray?.count ?? 0) == (isDeleted ? 0 : 1))
+        #expect(isDeleted || rounds == 1, "the search is not repeated")
+    }
+
+    @Test func F10_aDocumentThatKeepsChangingLosesNoChangeAndStarvesNobody() throws {
+        try start()
+        var changes = 0
+        let (reply, _) = try run(.update, [["q": ["_id": 1], "u": [["$set": ["v": Self.count]]]]]) {
+            try group.update(["_id": 1], ["$inc": ["k": 1]])
+            changes += 1
+        }
+        #expect(reply["nModified"] == 1 && changes >= WritePreparation.roundsMax)
+        #expect(try group.ids(["v": Self.n, "k": Value(changes)]) == [1])
+    }
+}
