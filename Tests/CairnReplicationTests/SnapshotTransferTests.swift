@@ -1,6 +1,7 @@
 import CairnFiles
 import CairnRaft
 import CairnSimulator
+import CairnStorage
 import CairnTestSupport
 import Testing
 
@@ -80,6 +81,32 @@ struct SnapshotTransferTests {
         for (name, bytes) in files {
             #expect(try fileSystem.contents(of: "target/" + name) == bytes, "seed \(seed): \(name)")
         }
+    }
+
+    @Test("files that wait for their sync are bounded, empty ones too")
+    func waitingSyncs() throws {
+        let (fileSystem, background) = (SimulatedFileSystem(seed: 1), ManualBackgroundExecutor())
+        let receiver = try SnapshotReceiver(
+            sender: NodeID(1), transfer: transfer, metadata: metadata,
+            files: (0..<100).map { SnapshotFile(name: "f\($0)", byteCount: 0) }, directory: "target",
+            fileSystem: fileSystem, syncBytes: 64, background: background, now: 1)
+        for count in [64, 100] {
+            #expect(try !receiver.finish())
+            #expect(try fileSystem.list("target").count == count)
+            background.runAll()
+        }
+        #expect(try receiver.finish())
+    }
+
+    @Test("a sync that fails on another thread is reported, and none follows it")
+    func failedSync() throws {
+        let background = ManualBackgroundExecutor()
+        let syncs = SnapshotSyncs(background: background)
+        syncs.add { () throws(FileError) in throw FileError(.io, .synchronize, path: "a") }
+        syncs.add { Issue.record("it went on") }
+        #expect(try syncs.pending() == 2)
+        background.runAll()
+        #expect(throws: FileError.self) { try syncs.pending() }
     }
 
     @Test("a receiver that forgot the transfer gets it from the start")

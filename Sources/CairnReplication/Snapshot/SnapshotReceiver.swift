@@ -58,8 +58,7 @@ final class SnapshotReceiver {
     ) throws(FileError) {
         lastHeard = now
         guard position == received, !isComplete, try syncs.pending() < Self.syncsMax else { return }
-        try skipFinishedFiles()
-        guard Int(chunkFile) == file, chunkOffset == offset, !bytes.isEmpty,
+        guard try skipFinishedFiles(), Int(chunkFile) == file, chunkOffset == offset, !bytes.isEmpty,
             UInt64(bytes.count) <= files[file].byteCount - offset, CRC32C.checksum(bytes) == checksum
         else { return }
         let handle = try currentHandle()
@@ -80,18 +79,21 @@ final class SnapshotReceiver {
     func finish() throws(FileError) -> Bool {
         precondition(isComplete, "\(received) of \(totalBytes) bytes")
         if !isFinishing {
+            guard try skipFinishedFiles() else { return false }
             isFinishing = true
-            try skipFinishedFiles()
             syncs.add { [fileSystem, directory] () throws(FileError) in try fileSystem.synchronizeDirectory(directory) }
         }
         return try syncs.pending() == 0
     }
 
-    private func skipFinishedFiles() throws(FileError) {
+    /// - Returns: false when too many syncs wait, each with an open file.
+    private func skipFinishedFiles() throws(FileError) -> Bool {
         while file < files.count, offset == files[file].byteCount {
+            guard try syncs.pending() < Self.syncsMax else { return false }
             _ = try currentHandle()
             closeFile()
         }
+        return true
     }
 
     private func currentHandle() throws(FileError) -> any WritableFile {
