@@ -18,6 +18,9 @@ struct ClientListener: Sendable {
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .serverChannelOption(.backlog, value: 1024)
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
+            .childChannelOption(LargeMessages.unsentBytes, value: LargeMessages.unsentBytesMax)
+            // A client that reads as fast as the loop writes would have it for 16 calls in a row.
+            .childChannelOption(.writeSpin, value: 1)
             // A machine that vanished says nothing. After four minutes without an answer its connection no longer
             // counts.
             .childChannelOption(.socketOption(.so_keepalive), value: 1)

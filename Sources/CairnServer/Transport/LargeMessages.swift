@@ -1,3 +1,4 @@
+import Glibc
 import NIOCore
 import NIOPosix
 
@@ -6,9 +7,10 @@ import NIOPosix
 enum LargeMessages {
     /// Above this a message is put together and taken apart on another thread.
     static let byteCount = 1 << 20
-    /// Bytes of long messages that may be on their way over one connection; more wait, as long as they cost no memory
-    /// of their own.
-    static let bytesUnderWayMax = 32 << 20
+    /// Bytes that a socket takes beyond those on their way. Without a bound it takes megabytes in one call, and
+    /// whatever is written next waits behind them.
+    static let unsentBytesMax: SocketOptionValue = 256 << 10
+    static let unsentBytes = ChannelOptions.Types.SocketOption(level: .tcp, name: .init(rawValue: TCP_NOTSENT_LOWAT))
 
     /// Does `work` on a thread of the process for short work: a query may hold one of those for long ones for hours.
     static func apart(_ work: @escaping @Sendable () -> Void) {

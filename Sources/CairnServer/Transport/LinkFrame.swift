@@ -21,6 +21,8 @@ enum LinkFrameKind: UInt8, Sendable {
     case refusal = 8
     /// The newest layout of the cluster that the caller has heard of, as a document; follows the hello of a connection for Raft.
     case layout = 9
+    /// A part of a long request or answer, only for a peer that has said that it takes them; see ``LongCalls``.
+    case piece = 10
 }
 
 /// A frame on a peer connection: `length u32 LE ‖ CRC-32C u32 LE ‖ kind u8 ‖ payload`, where length counts kind and
@@ -110,6 +112,7 @@ enum LinkFrameError: Error, Sendable {
     case lengthOutOfBounds(Int)
     case unknownKind(UInt8)
     case checksumMismatch
+    case strayPiece
 }
 
 /// The first frame of every peer connection.

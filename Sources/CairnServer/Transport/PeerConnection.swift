@@ -50,9 +50,8 @@ actor PeerConnection {
     private var isClosed = false
     private var nextCall: UInt64 = 1
     private var calls: [UInt64: Call] = [:]
-    /// Long requests that wait for others to leave, and the bytes of those.
-    private var large: Deque<(number: UInt64, request: PeerRequest)> = []
-    private var largeBytes = 0
+    private var longRequests: LongCalls?
+    private var longAnswer = CallPieces()
     /// What is left of a long Raft frame, and the frames behind it.
     private var pieces: Deque<ArraySlice<UInt8>> = []
     private static let pieceBytes = 512 << 10
@@ -90,7 +89,7 @@ actor PeerConnection {
     }
 
     /// Asks for a sign of life.
-    func ping() { send(.ping, []) }
+    func ping() { send(.ping, LongCalls.takesPieces) }
 
     func close() {
         isClosed = true
@@ -116,37 +115,14 @@ actor PeerConnection {
         guard channel != nil else { return answer(.failure(.unreachable)) }
         let number = nextCall
         nextCall += 1
-        // A cut link swallows the request; silence then ends the connection, as it would on a real one.
-        if !barrier.stopsSending(to: peer) {
-            if request.encodedBytesMax > LargeMessages.byteCount {
-                large.append((number, request))
-            } else if !write(.request, call: number, request.encoded) {
-                return answer(.failure(.unreachable))
-            }
-        }
         if calls.isEmpty { lastHeard = .now() }
         calls[number] = Call(deadline: deadline, answer: answer)
-        sendLarge()
-    }
-
-    /// Has long requests put together elsewhere, a few at a time. Others overtake them, as they may.
-    private func sendLarge() {
-        while let channel, largeBytes < LargeMessages.bytesUnderWayMax, let (number, request) = large.popFirst() {
-            // Nobody waits any more for what waited too long.
-            guard calls[number] != nil else { continue }
-            let size = request.encodedBytesMax
-            largeBytes += size
-            let written = eventLoop.makePromise(of: Void.self)
-            written.futureResult.whenComplete { [self] _ in
-                assumeIsolated {
-                    $0.largeBytes -= size
-                    $0.sendLarge()
-                }
-            }
-            LargeMessages.apart {
-                let frame = LinkFrame.buffer(kind: .request, call: number, payload: request.encoded)
-                channel.writeAndFlush(frame, promise: written)
-            }
+        // A cut link swallows the request; silence then ends the connection, as it would on a real one.
+        guard !barrier.stopsSending(to: peer) else { return }
+        if request.encodedBytesMax > LargeMessages.byteCount {
+            longRequests?.send(number) { request.encoded }
+        } else if !write(.request, call: number, request.encoded) {
+            calls.removeValue(forKey: number)?.answer(.failure(.unreachable))
         }
     }
 
@@ -155,12 +131,13 @@ actor PeerConnection {
         ClientBootstrap(group: eventLoop)
             .connectTimeout(.seconds(1))
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
+            .channelOption(LargeMessages.unsentBytes, value: LargeMessages.unsentBytesMax)
             .channelOption(.writeBufferWaterMark, value: .init(low: Self.queuedBytesMax, high: Self.queuedBytesMax))
             .channelInitializer { [self] channel in
                 channel.eventLoop.makeCompletedFuture {
                     try channel.pipeline.syncOperations.addHandler(
                         LinkFrameHandler(
-                            onFrame: { frame, _ in self.assumeIsolated { $0.received(frame) } },
+                            onFrame: { frame, _ in try self.assumeIsolated { try $0.received(frame) } },
                             onClose: { error in
                                 let reason = error.map { "\($0)" }
                                 self.assumeIsolated { $0.closed(reason) }
@@ -198,6 +175,10 @@ actor PeerConnection {
         _ = write(.hello, hello.encoded)
         onConnect(self)
         if hello.purpose == .requests {
+            longRequests = LongCalls(.request, over: channel) { [weak self] number in
+                self?.assumeIsolated { $0.calls[number] != nil } ?? false
+            }
+            ping()
             pingTask = eventLoop.scheduleRepeatedTask(initialDelay: Self.watchInterval, delay: Self.watchInterval) {
                 [self] _ in assumeIsolated { $0.watch() }
             }
@@ -220,16 +201,23 @@ actor PeerConnection {
     private func failCalls(_ error: PeerCallError) {
         let pending = calls
         calls = [:]
-        large = []
+        longRequests = nil
+        longAnswer = CallPieces()
         pieces = []
         for call in pending.values { call.answer(.failure(error)) }
     }
 
-    private func received(_ frame: LinkFrame) {
+    private func received(_ frame: LinkFrame) throws {
+        // Also while the link is cut, or the pieces behind the cut would lack their beginning.
+        let whole = frame.kind == .piece ? try longAnswer.add(frame.payload) : nil
         guard !barrier.stopsReceiving(from: peer) else { return }
         lastHeard = .now()
         isPinging = false
-        if frame.kind == .pong { liveness.heard(peer) }
+        if let whole { calls.removeValue(forKey: whole.call)?.answer(.success(whole.bytes[...])) }
+        if frame.kind == .pong {
+            liveness.heard(peer)
+            longRequests?.learn(from: frame)
+        }
         if frame.kind == .refusal { return refused(LinkRefusal(parsing: frame.payload)) }
         guard frame.kind == .response else { return }
         var payload = frame.payload
@@ -273,7 +261,7 @@ actor PeerConnection {
             channel.close(promise: nil)
         } else if silence > Self.pingAfter, !isPinging {
             isPinging = true
-            send(.ping, [])
+            ping()
         }
     }
 

@@ -1,6 +1,5 @@
 import CairnDatabase
 import CairnRaft
-import DequeModule
 import Logging
 import NIOCore
 import NIOPosix
@@ -37,6 +36,7 @@ struct PeerListener: Sendable {
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .serverChannelOption(.backlog, value: 256)
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
+            .childChannelOption(LargeMessages.unsentBytes, value: LargeMessages.unsentBytesMax)
             .childChannelInitializer { [self] channel in
                 channel.eventLoop.makeCompletedFuture {
                     let caller = IncomingPeer(listener: self, channel: channel)
@@ -57,9 +57,8 @@ private final class IncomingPeer {
     private var caller: (node: NodeID, purpose: LinkHello.Purpose)?
     /// Answers that have not left yet.
     private var outgoing = ByteBuffer()
-    /// Long answers that wait for others to leave, and the bytes of those.
-    private var large: Deque<(number: UInt64, answer: GroupAnswer)> = []
-    private var largeBytes = 0
+    private let longAnswers: LongCalls
+    private var longRequest = CallPieces()
     /// Whether requests are being taken in. What is answered meanwhile leaves after the last of them.
     private var isReceiving = false
     /// Answers that are not kept any longer than they take to be made.
@@ -68,6 +67,7 @@ private final class IncomingPeer {
     init(listener: PeerListener, channel: any Channel) {
         self.listener = listener
         self.channel = channel
+        longAnswers = LongCalls(.response, over: channel)
     }
 
     /// Takes a hello's word for who calls, or tells the caller why not.
@@ -94,6 +94,8 @@ private final class IncomingPeer {
 
     func receive(_ frame: LinkFrame) throws {
         guard let caller else { return try admit(frame) }
+        // Also while the link is cut, or the pieces behind the cut would lack their beginning.
+        let whole = frame.kind == .piece ? try longRequest.add(frame.payload) : nil
         guard !listener.barrier.stopsReceiving(from: caller.node) else { return }
         switch frame.kind {
         case .raft, .bulk:
@@ -103,25 +105,16 @@ private final class IncomingPeer {
             guard let number = payload.readInteger(endianness: .little, as: UInt64.self) else {
                 throw LinkRefusal(reason: "a request without a number")
             }
-            isReceiving = true
-            let loop = channel.eventLoop
-            let bound = NIOLoopBound(self, eventLoop: loop)
-            let answer: @Sendable (GroupAnswer) -> Void = { answer in
-                if loop.inEventLoop {
-                    bound.value.answer(number, answer)
-                } else {
-                    loop.execute { bound.value.answer(number, answer) }
-                }
+            execute(number, from: caller.node, byteCount: payload.readableBytes) { [payload] in
+                Array(payload.readableBytesView)
             }
-            let (inbox, request) = (listener.inbox, payload)
-            let execute: @Sendable () -> Void = {
-                inbox.execute(Array(request.readableBytesView)[...], from: caller.node, answer: answer, on: loop)
-            }
-            if request.readableBytes > LargeMessages.byteCount { LargeMessages.apart(execute) } else { execute() }
+        case .piece:
+            if let whole { execute(whole.call, from: caller.node, byteCount: whole.bytes.count) { whole.bytes } }
         case .ping:
+            longAnswers.learn(from: frame)
             guard !listener.barrier.stopsSending(to: caller.node) else { return }
             var buffer = channel.allocator.buffer(capacity: LinkFrame.headerByteCount)
-            LinkFrame.append(kind: .pong, payload: [], to: &buffer)
+            LinkFrame.append(kind: .pong, payload: LongCalls.takesPieces, to: &buffer)
             channel.writeAndFlush(buffer, promise: nil)
         case .layout:
             try listener.inbox.learnLayout(Array(frame.payload.readableBytesView)[...], from: caller.node)
@@ -129,12 +122,31 @@ private final class IncomingPeer {
         }
     }
 
+    private func execute(
+        _ number: UInt64, from peer: NodeID, byteCount: Int, _ bytes: @escaping @Sendable () -> [UInt8]
+    ) {
+        isReceiving = true
+        let (inbox, loop) = (listener.inbox, channel.eventLoop)
+        let bound = NIOLoopBound(self, eventLoop: loop)
+        let answer: @Sendable (GroupAnswer) -> Void = { answer in
+            if loop.inEventLoop {
+                bound.value.answer(number, answer)
+            } else {
+                loop.execute { bound.value.answer(number, answer) }
+            }
+        }
+        if byteCount > LargeMessages.byteCount {
+            LargeMessages.apart { inbox.execute(bytes()[...], from: peer, answer: answer, on: loop) }
+        } else {
+            inbox.execute(bytes()[...], from: peer, answer: answer, on: loop)
+        }
+    }
+
     /// Answers of one turn of the loop leave in one system call, unless they are worth one of their own.
     private func answer(_ number: UInt64, _ answer: GroupAnswer) {
         guard let caller, !listener.barrier.stopsSending(to: caller.node) else { return }
         guard answer.byteCount <= LargeMessages.byteCount else {
-            large.append((number, answer))
-            return sendLarge()
+            return longAnswers.send(number) { answer.encoded() }
         }
         let reply = answer.encoded()
         let isFirst = outgoing.readableBytes == 0
@@ -144,25 +156,6 @@ private final class IncomingPeer {
         } else if isFirst, !isReceiving {
             let bound = NIOLoopBound(self, eventLoop: channel.eventLoop)
             channel.eventLoop.execute { bound.value.flush() }
-        }
-    }
-
-    /// Has long answers put together elsewhere, a few at a time: those that wait are still what the cache holds, and
-    /// cost nothing.
-    private func sendLarge() {
-        while largeBytes < LargeMessages.bytesUnderWayMax, let (number, answer) = large.popFirst() {
-            let size = answer.byteCount
-            largeBytes += size
-            let bound = NIOLoopBound(self, eventLoop: channel.eventLoop)
-            let written = channel.eventLoop.makePromise(of: Void.self)
-            written.futureResult.whenComplete { _ in
-                bound.value.largeBytes -= size
-                bound.value.sendLarge()
-            }
-            LargeMessages.apart { [channel] in
-                let frame = LinkFrame.buffer(kind: .response, call: number, payload: answer.encoded())
-                channel.writeAndFlush(frame, promise: written)
-            }
         }
     }
 
@@ -180,7 +173,6 @@ private final class IncomingPeer {
     }
 
     func closed(_ error: (any Error)?) {
-        large = []
         guard let error else { return }
         listener.logger.warning(
             "peer connection refused or broken",
