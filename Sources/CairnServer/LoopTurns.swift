@@ -34,7 +34,7 @@ final class LoopTurns {
     let histogram: HoldHistogram
 
     /// A turn above this is worth a line in the log.
-    private static let longNanoseconds: UInt64 = 100_000_000
+    var longNanoseconds: UInt64 = 100_000_000
 
     init(eventLoop: any EventLoop, histogram: HoldHistogram) {
         self.eventLoop = eventLoop
@@ -48,6 +48,13 @@ final class LoopTurns {
     func isOver(now: UInt64) -> Bool {
         begin(now: now)
         return now &- began > Self.nanosecondsMax
+    }
+
+    /// Whether the turn is so long that even new requests have to wait, as when thousands of sockets are ready at once.
+    /// It is well past the share: requests that are taken in together go into one log entry.
+    func isOverdue(now: UInt64) -> Bool {
+        begin(now: now)
+        return isObserved && now &- began > 5 * Self.nanosecondsMax
     }
 
     /// Runs `work` once the loop has looked at its sockets and timers, and what waited before it has had its turn.
@@ -94,7 +101,7 @@ final class LoopTurns {
         // The first turn began before anybody watched.
         guard isObserved else { return processorTime.renew(now: now) }
         histogram.add(held)
-        if held > Self.longNanoseconds { onLongTurn(held, processorTime.worked(atLeastOf: held, now: now)) }
+        if held > longNanoseconds { onLongTurn(held, processorTime.worked(atLeastOf: held, now: now)) }
         processorTime.renew(now: now)
     }
 

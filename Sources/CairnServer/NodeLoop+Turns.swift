@@ -9,6 +9,7 @@ extension NodeLoop {
     func observeTurns(with observer: LoopTurns.Observer) {
         FileReaper.relieveThisThread()
         observer.observe(clock.turns, of: eventLoop)
+        clock.turns.longNanoseconds = UInt64(shared.configuration.longTurnMilliseconds) * 1_000_000
         clock.turns.onLongTurn = { [unowned self] held, worked in
             assumeIsolated { $0.report(longTurn: held, worked: worked) }
         }
@@ -23,14 +24,12 @@ extension NodeLoop {
             metadata["work"] = "\(longest.what)"
         }
         metadata["commands"] = "\(commandsUnderWay)"
-        if worked > Self.longNanoseconds {
+        if worked > clock.turns.longNanoseconds {
             shared.logger.warning("the event loop was held", metadata: metadata)
         } else {
             shared.logger.notice("the event loop stood still", metadata: metadata)
         }
     }
-
-    private static let longNanoseconds: UInt64 = 100_000_000
 
     /// Names, collections and shapes of what clients have waited for longest. Drivers always wait for a `hello`.
     private var commandsUnderWay: String {

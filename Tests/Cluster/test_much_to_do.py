@@ -53,16 +53,15 @@ def size(small, whole):
     return whole if FULL else small
 
 
-def watch_machine(stalls, is_over):
-    """Syncs 4 KiB every 20 ms, and notes from when to when that was overdue."""
+def watch_machine(syncs, is_over):
+    """Syncs 4 KiB every 20 ms, and notes from when to when each was due and not done."""
     with tempfile.TemporaryFile() as file:
         while not is_over.is_set():
             due = time.perf_counter() + 0.02
             time.sleep(0.02)
             os.pwrite(file.fileno(), bytes(4096), 0)
             os.fdatasync(file.fileno())
-            if (now := time.perf_counter()) - due > STALL:
-                stalls.append((due, now))
+            syncs.append((due, time.perf_counter()))
 
 
 def stand_by(uri, databases):
@@ -70,8 +69,8 @@ def stand_by(uri, databases):
     collections = [MongoClient(uri)[name].stones for name in databases]
     for collection in collections:
         collection.replace_one({"_id": "stone"}, {"weight": 1}, upsert=True)
-    calls, failures, stalls, is_over = [], [], [], threading.Event()
-    watcher = threading.Thread(target=watch_machine, args=(stalls, is_over), daemon=True)
+    calls, failures, syncs, is_over = [], [], [], threading.Event()
+    watcher = threading.Thread(target=watch_machine, args=(syncs, is_over), daemon=True)
     watcher.start()
     print("ready", flush=True)
     for collection in itertools.cycle(collections):
@@ -86,9 +85,11 @@ def stand_by(uri, databases):
             calls.append((began, time.perf_counter()))
     is_over.set()
     watcher.join()
+    stalls = [(due, done) for due, done in syncs if done - due > STALL]
+    bare = sorted(done - due for due, done in syncs)[int(len(syncs) * 0.99)] if syncs else 0
     longest = max(ended - began - sum(max(0, min(ended, last) - max(began, first)) for first, last in stalls)
                   for began, ended in calls)
-    print(json.dumps([sorted(ended - began for began, ended in calls), longest, failures]))
+    print(json.dumps([sorted(ended - began for began, ended in calls), longest, bare, failures]))
 
 
 class Beside:
@@ -170,7 +171,7 @@ class Beside:
                 yield
             finally:
                 seconds = time.monotonic() - began
-                waits, longest, failures = json.loads(process.communicate(timeout=120)[0])
+                waits, longest, bare, failures = json.loads(process.communicate(timeout=120)[0])
                 usual = waits[int(len(waits) * 0.99)]
                 grown = self.memory("VmHWM") - resident
                 after = self.terms()
@@ -178,7 +179,8 @@ class Beside:
                 self.is_settled = not changed
                 print(f"{what}: {seconds:.1f} s; waits: {waits[-1] * 1e3:.0f} ms at most "
                       f"({longest * 1e3:.0f} without the machine's stalls), "
-                      f"{usual * 1e3:.1f} ms at p99 of {len(waits)}, {len(failures)} failed; memory: {grown // MIB} MiB more; "
+                      f"{usual * 1e3:.1f} ms at p99 of {len(waits)} (a bare sync: {bare * 1e3:.1f}), "
+                      f"{len(failures)} failed; memory: {grown // MIB} MiB more; "
                       f"new leaders: {changed or 'none'}")
         assert not failures, f"{len(failures)} calls for a single document failed: {failures[:2]}"
         assert not changed, f"groups {changed} have changed their leaders:\n{self.last_words()}"

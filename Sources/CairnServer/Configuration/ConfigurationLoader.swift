@@ -17,7 +17,7 @@ public enum ConfigurationLoader {
         "storage.tablet-wal", "storage.reader-threads",
         "storage.compaction-bytes-per-second", "storage.ttl-sleep-seconds",
         "encryption.key-file", "encryption.key", "encryption.key-command",
-        "log.level",
+        "log.level", "log.long-turn-ms",
     ]
 
     /// - Parameters:
@@ -112,6 +112,7 @@ public enum ConfigurationLoader {
         }
         result.encryption = sources.first
         if let value = try reader.string("log.level") { result.logLevel = value }
+        if let value = try reader.integer("log.long-turn-ms") { result.longTurnMilliseconds = value }
         return result
     }
 

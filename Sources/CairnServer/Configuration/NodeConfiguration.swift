@@ -132,6 +132,8 @@ public struct NodeConfiguration: Sendable {
     public var encryption: EncryptionSource?
     /// The least severe level that is logged.
     public var logLevel = "info"
+    /// A turn of an event loop that takes longer is logged (10 to 60,000).
+    public var longTurnMilliseconds = 100
 
     /// A node of its own: one replica of each group, on the default ports.
     public init(standaloneIn dataDirectory: String, port: Int = 27017) {
@@ -159,6 +161,9 @@ public struct NodeConfiguration: Sendable {
             if !holds { throw ConfigurationError(key: key, problem: problem, fix: fix) }
         }
         try check(!dataDirectory.isEmpty, "node.data", "no data folder is named", "name one, or pass --data DIR")
+        try check(
+            (10...60_000).contains(longTurnMilliseconds), "log.long-turn-ms",
+            "\(longTurnMilliseconds) is not in 10...60000", "leave it out")
         try check((1...64).contains(eventLoops), "node.event-loops", "\(eventLoops) is not in 1...64", "leave it out")
         try check(
             !clusterName.isEmpty && clusterName.utf8.count <= 64, "cluster.name", "the name is empty or over 64 bytes",

@@ -33,7 +33,9 @@ extension NodeLoop {
     /// Takes one message of a client. Messages of a connection are answered in order, one at a time.
     func receive(_ message: ArraySlice<UInt8>, on id: ConnectionID) {
         guard let connection = connections[id], !connection.isEnding else { return }
-        if connection.waiting.isEmpty, connection.isReady, !connection.isTurnOver {
+        if connection.waiting.isEmpty, connection.isReady, !connection.isTurnOver,
+            !clock.turns.isOverdue(now: clock.nanoseconds)
+        {
             return begin(message, on: connection)
         }
         connection.enqueue(message)
@@ -89,6 +91,9 @@ extension NodeLoop {
     }
 
     private func proceedInNextTurn(on connection: ClientConnection) {
+        guard !clock.turns.isOverdue(now: clock.nanoseconds) else {
+            return clock.afterOthers { [self] in proceed(on: connection) }
+        }
         let bound = NIOLoopBound(connection, eventLoop: eventLoop)
         eventLoop.execute { [self] in assumeIsolated { $0.proceed(on: bound.value) } }
     }
