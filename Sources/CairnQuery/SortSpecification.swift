@@ -106,7 +106,12 @@ public struct SortSpecification: Sendable {
 
     /// Bytes that order as the documents do, so that streams from several places can be merged by comparing bytes.
     public func sortKey(of document: Document) throws(QueryError) -> [UInt8] {
-        encode(try keyValues(of: document))
+        let values = try keyValues(of: document)
+        // A key may be as long as its document.
+        if document.byteCount > 4 << 10 {
+            for value in values { try WorkMeter.count(bytes: MemorySize.of(value)) }
+        }
+        return encode(values)
     }
 
     /// As ``sortKey(of:)``, but documents that are equal to the order are told apart by their `_id`, which goes in the direction of the first

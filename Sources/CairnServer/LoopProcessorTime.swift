@@ -4,7 +4,6 @@ import Glibc
 struct LoopProcessorTime {
     private var readAt: UInt64 = 0
     private var read: UInt64 = 0
-    private var ticks: UInt64 = 0
 
     /// How old a reading may become. What a thread rested since counts as rest of the turn that is looked at.
     private static let renewedNanoseconds: UInt64 = 20_000_000
@@ -14,25 +13,19 @@ struct LoopProcessorTime {
     mutating func renew(now: UInt64) {
         guard now &- readAt > Self.renewedNanoseconds else { return }
         readAt = now
-        read = Self.nanoseconds(CLOCK_THREAD_CPUTIME_ID)
-        ticks = Self.nanoseconds(Self.tickClock)
+        read = Self.threadNanoseconds
     }
 
     /// How long the thread worked during the last `held` nanoseconds, or longer.
     func worked(atLeastOf held: UInt64, now: UInt64) -> UInt64 {
-        let ran = min(Self.nanoseconds(CLOCK_THREAD_CPUTIME_ID) &- read, Self.nanoseconds(Self.tickClock) &- ticks)
-        let rested = (now &- readAt) &- min(ran, now &- readAt)
+        let rested = (now &- readAt) &- min(Self.threadNanoseconds &- read, now &- readAt)
         return held &- min(rested, held)
     }
 
-    /// Linux's `MAKE_THREAD_CPUCLOCK(0, CPUCLOCK_PROF)`: the timer's ticks that met this thread at work. The exact
-    /// clock also counts the time for which a host has halted the virtual processor; no tick comes in that time.
-    private static let tickClock: clockid_t = ~0 << 3 | 4
-
-    private static func nanoseconds(_ clock: clockid_t) -> UInt64 {
+    private static var threadNanoseconds: UInt64 {
         var time = timespec()
         // Safety: `time` lives through the call, which fills it.
-        if unsafe clock_gettime(clock, &time) != 0 { unsafe clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time) }
+        unsafe clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)
         return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
     }
 }

@@ -80,6 +80,23 @@ import Testing
         #expect(elsewhere == [.validation: [0, 1]])
     }
 
+    @Test func F10_aLongArrayIsChangedElsewhere() throws {
+        try group.start()
+        try group.insert(["_id": 1, "a": .array(BSONArray((0..<50_000).map { Value($0) }))])
+        let (reply, elsewhere) = try run(.update, [["q": ["_id": 1], "u": ["$push": ["a": -1]]]])
+        #expect(reply["nModified"] == 1 && elsewhere == [.change: [1]])
+        #expect(try group.ids(["a.50000": -1]) == [1])
+    }
+
+    @Test func F02_longValuesAreSortedElsewhere() throws {
+        try group.start()
+        for id in 0..<2 { try group.insert(["_id": Value(id), "t": Value(String(repeating: "x", count: 1 << 20))]) }
+        let request = group.request(.find, ["sort": ["t": 1], "projection": ["_id": 1]])
+        let outcome = group.database.evaluate(request, group.context, mode: .cacheOnly).outcome
+        guard case .deferred(let read) = outcome else { throw DatabaseError(.malformed, "sorted on the loop") }
+        group.database.abandon(read)
+    }
+
     @Test func anErrorIsAResultToo() throws {
         try start()
         let (reply, elsewhere) = try run(.update, [["q": ["_id": 1], "u": [["$set": ["v": Self.failing]]]]])

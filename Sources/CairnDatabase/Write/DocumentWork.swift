@@ -57,17 +57,14 @@ extension Evaluator {
         guard isBounded, let statement else { return try compute() }
         var attempt = 1
         if let done = prepared?.done[statement]?[kind] {
-            if done.input.bytes == input.bytes, let output = try done.result.get() as? Output {
-                stepsElsewhere += done.steps
-                return output
-            }
+            if done.input.bytes == input.bytes, let output = try done.result.get() as? Output { return output }
             if done.input["_id"] == input["_id"] { attempt = done.attempt + 1 }
         }
         // A statement that may not read the disk has few steps as a whole. One whose document keeps changing would
         // never end elsewhere.
         guard limit.mayUseDisk, attempt <= WritePreparation.roundsMax else { return try compute() }
         // To copy the document is no reason: the write does that anyway.
-        let allowed = options.stepsOfDocumentAtOnce + input.byteCount / 16
+        let allowed = options.stepsOfDocumentAtOnce + input.byteCount / 32
         let meter = WorkMeter(steps: allowed)
         let (result, steps) = meter.run { (Result { try compute() }, allowed - meter.stepsLeft) }
         guard !meter.isSpent else {

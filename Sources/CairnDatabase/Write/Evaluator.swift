@@ -68,8 +68,6 @@ final class Evaluator {
     let limit = ReadLimit(mayUseDisk: true, isMetered: true)
     /// Counts the steps of the request at hand.
     private var meter = WorkMeter()
-    /// Those that other threads took for the results that it has used.
-    var stepsElsewhere = 0
     /// What was found out about it beforehand.
     private(set) var prepared: PreparedWrite?
     /// Whether there are threads for what takes long, so that nobody need wait for it here.
@@ -201,7 +199,7 @@ final class Evaluator {
     }
 
     /// Steps that the request at hand may still take.
-    var stepsLeft: Int { meter.stepsLeft - stepsElsewhere }
+    var stepsLeft: Int { meter.stepsLeft }
 
     /// Whether the request at hand has written anything.
     var hasWritten: Bool { (openPosition, batch.count) != began }
@@ -267,7 +265,6 @@ final class Evaluator {
         self.mode = mode
         isOneOfMany = request.documents.count > 8
         cost = 0
-        stepsElsewhere = 0
         bytesWritten = 0
         self.share = share
         resting = nil

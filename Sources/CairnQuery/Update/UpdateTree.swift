@@ -197,6 +197,10 @@ struct UpdateTree: Sendable {
     private static func apply(
         _ node: Node, to value: Value?, _ path: @autoclosure () -> String, _ situation: Situation
     ) throws(QueryError) -> Value? {
+        // An array is built anew element by element. Counted first, a long one ends a run that has few steps early.
+        if case .array(let array)? = value, array.document.byteCount > 128 << 10 {
+            for _ in array.document { try WorkMeter.count() }
+        }
         switch node {
         case .action(let action): return try action.apply(to: value, at: path(), situation.action)
         case .tree(let tree): return try tree.apply(toValue: value, situation)
