@@ -194,6 +194,8 @@ actor NodeLoop {
 
     /// Closes the tablets; nothing may use them afterwards.
     func closeGroups() {
+        // To write their memtables out holds nobody up: no port is open any more.
+        clock.turns.onLongTurn = { _, _ in }
         for group in groupsInOrder {
             do { try group.close() } catch {
                 shared.logger.error(
@@ -257,6 +259,8 @@ actor NodeLoop {
         eventLoop.execute { [self] in
             assumeIsolated {
                 $0.flushScheduled = false
+                // Timers and other threads may ask for one flush after the other.
+                if $0.goesOnAfterOthers, $0.clock.turns.isOverdue(now: $0.clock.nanoseconds) { return }
                 $0.flush()
             }
         }

@@ -9,8 +9,8 @@ extension GroupHost {
             carryOut(replica.core.takeReady(), of: replica)
             guard replica.failure == nil, failure == nil else { return }
             beginReadRound(replica)
-            // A follower that catches up has much to apply. Each group gets something done in each turn, so that no
-            // heartbeat and no vote waits for more than the others' shares.
+            // A follower that catches up has much to apply. It goes on in a later turn, so that the heartbeats and
+            // votes of other groups wait for one share only.
             if replica.hasReady, isTurnOver() {
                 replica.hadItsShare = true
                 return markDirty(replica)

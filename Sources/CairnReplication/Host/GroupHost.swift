@@ -289,13 +289,25 @@ public final class GroupHost {
         isFlushing = true
         defer { isFlushing = false }
         var postponed: [Replica] = []
+        var passedOver: [Replica] = []
+        var hasServedBehind = false
         while !dirty.isEmpty {
             swap(&dirty, &draining)
             for replica in draining {
                 if replica.hadItsShare {
                     replica.hadItsShare = false
+                    replica.isBehind = true
                     postponed.append(replica)
                     continue
+                }
+                if replica.isBehind {
+                    // After a restart all groups have much to apply: they take turns, at least one in each.
+                    if hasServedBehind, isTurnOver() {
+                        passedOver.append(replica)
+                        continue
+                    }
+                    hasServedBehind = true
+                    replica.isBehind = false
                 }
                 replica.isDirty = false
                 drain(replica)
@@ -303,7 +315,7 @@ public final class GroupHost {
             }
             draining.removeAll(keepingCapacity: true)
         }
-        dirty = postponed
+        dirty = passedOver + postponed
         guard failure == nil else { return }
         // The frames first: their way is longer than that to the own disk.
         for position in links.indices {

@@ -18,6 +18,8 @@ final class Replica {
     var isDirty = false
     /// Whether it has more to do than this turn of the loop has time for.
     var hadItsShare = false
+    /// Whether that was so in its last turn.
+    var isBehind = false
     /// Its place among the host's active replicas; nil while it is not one.
     var activePosition: Int?
     /// Why the replica stopped; the host leaves it alone then.
