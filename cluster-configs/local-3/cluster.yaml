@@ -73,4 +73,4 @@ log:
   # trace, debug, info, notice, warning, error or critical
   level: info
   # Milliseconds for which an event loop may be held before the log names what held it (10 to 60,000).
-  long-turn-ms: 100
+  # long-turn-ms: 100
