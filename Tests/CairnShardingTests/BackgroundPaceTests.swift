@@ -43,14 +43,14 @@ import Testing
         #expect(taken == [11_000_000, 22_000_000])
     }
 
-    @Test func thePauseIsHalfAsLongWhereAProcessorIsIdle() {
+    @Test func thePauseIsAThirdAsLongWhereAProcessorIsIdle() {
         pace.hasIdleProcessors = true
         pace.noteClient(at: clock.nanoseconds)
         step()
         let ended = clock.nanoseconds
         #expect(pace.postpone(clock) {})
         #expect(clock.advanceToNextTimer())
-        #expect(clock.nanoseconds == ended + 5_000_000)
+        #expect(clock.nanoseconds == ended + 3_000_000)
     }
 
     @Test func whatFollowsAStepAtOnceWaitsAgain() {

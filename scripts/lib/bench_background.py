@@ -13,7 +13,7 @@ import tempfile
 import threading
 
 from bench_growth import Size
-from peers import Cairn
+from peers import Cairn, settled_bytes_written
 from pymongo import MongoClient
 from report import geomean, machine, print_json, print_table
 
@@ -21,7 +21,7 @@ DOCUMENTS = {"quick": 400_000, "usual": 4_000_000}
 CLIENTS = 16
 WORKLOADS = ("read", "update")
 TURN_SECONDS = 2
-QUIET_TURNS = 4
+QUIET_TURNS = 3
 # What clients keep of their throughput, and how many times as long the slowest hundredth may take.
 SHARE_MIN = 0.8
 TIMES_MAX = 3
@@ -80,23 +80,33 @@ def turns(cluster, goes_on):
 
 
 def beside(cluster, name, do):
-    """What clients got before some work and during it."""
+    """What clients got without some work and during it.
+
+    Without it means before and after: the clients' own updates leave versions behind that slow their reads down.
+    """
+    def quiet_turns():
+        return turns(cluster, lambda found: len(found[WORKLOADS[0]]) < QUIET_TURNS)
+
     cluster.flush()
-    quiet = turns(cluster, lambda found: len(found[WORKLOADS[0]]) < QUIET_TURNS)
+    before = quiet_turns()
     work = Work(do)
     work.start()
     busy = turns(cluster, lambda found: work.is_alive() or not found[WORKLOADS[0]])
     work.join()
     if work.problem:
         raise work.problem
+    # What the work has left to flushes and compactions is not to count as quiet.
+    settled_bytes_written(cluster.pids[:2])  # the third node is replaced
+    after = quiet_turns()
+    quiet = {workload: tuple(map(statistics.mean, zip(before[workload], after[workload]))) for workload in WORKLOADS}
     print(f"{name}: done", file=sys.stderr)
     return [(name, workload, quiet[workload], busy[workload]) for workload in WORKLOADS]
 
 
 def report(found):
     """Prints the table, and returns the rows of the last line."""
-    table = [("work", f"{CLIENTS} clients", "op/s before", "meanwhile", "share",
-              "p99 before", "meanwhile", "times", "")]
+    table = [("work", f"{CLIENTS} clients", "op/s quiet", "meanwhile", "share",
+              "p99 quiet", "meanwhile", "times", "")]
     rows = []
     for name, workload, (rate, p99), (busy_rate, busy_p99) in found:
         share, times = busy_rate / rate, busy_p99 / p99

@@ -4,7 +4,7 @@ import DequeModule
 ///
 /// Whole collections are gone over while clients are at work: an index is filled, a copy is made. Each step is short,
 /// but one after the other they would have the loop to themselves for as long as that takes. So where clients ask for
-/// something too, a step of any group is followed by a pause several times as long: half as many times where a
+/// something too, a step of any group is followed by a pause several times as long: a third of that where a
 /// processor is idle, for then what the step has others do, as logs and tables are written, is no loss to clients.
 public final class BackgroundPace {
     /// Clients are at work when one has asked within this time.
@@ -32,7 +32,7 @@ public final class BackgroundPace {
     ///
     /// - Parameter pauseFactor: how much longer the pause is that follows, where no processor is idle.
     func noteStep(from began: UInt64, to ended: UInt64, pauseFactor: UInt64) {
-        let factor = hasIdleProcessors ? pauseFactor / 2 : pauseFactor
+        let factor = hasIdleProcessors ? pauseFactor / 3 : pauseFactor
         let next = max(nextStepAt, ended) &+ (ended &- began) &* factor
         nextStepAt = min(next, ended &+ Self.pauseNanosecondsMax)
     }

@@ -33,8 +33,8 @@ extension GroupRequest {
     /// tables everywhere.
     var pauseFactorInBackground: UInt64? {
         switch operation {
-        case .buildIndex: 12
-        case .insert, .adopt: documents.count > 1 && body["background"]?.asBool == true ? 40 : nil
+        case .buildIndex: 18
+        case .insert, .adopt: documents.count > 1 && body["background"]?.asBool == true ? 60 : nil
         default: nil
         }
     }
