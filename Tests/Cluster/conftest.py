@@ -51,9 +51,10 @@ def raw_command(address, command, seconds=20):
 
 # Holds the nodes to what is promised, and not to what a busy machine of two cores allows.
 STRICT = os.environ.get("CAIRN_STRICT") == "1"
-# Work of an event loop that a test may not cause. Nodes log what takes 100 ms; on machines that also run the clients of
-# a test, and with the largest documents, it is more at times.
-HELD_MILLISECONDS_MAX = int(os.environ.get("CAIRN_HELD_MILLISECONDS_MAX", "100" if STRICT else "1500"))
+# Work of an event loop that a test may not cause: whatever nodes log.
+HELD_MILLISECONDS_MAX = int(os.environ.get("CAIRN_HELD_MILLISECONDS_MAX", "100"))
+# For tests marked `largest_documents`. A loop copies a document whole, into pages that a busy machine is slow to give.
+HELD_BY_LARGEST_DOCUMENTS_FACTOR = 1 if STRICT else 5
 # Test -> the longest of the turns that its nodes have logged.
 LONGEST_TURNS = {}
 
@@ -219,8 +220,13 @@ def nothing_holds_a_node(request):
     lines = [line for cluster in list(Cluster.all) for line in cluster.long_turns()]
     if lines:
         LONGEST_TURNS[request.node.name] = max(lines, key=worked_milliseconds)
-    held = [line for line in lines if worked_milliseconds(line) > HELD_MILLISECONDS_MAX]
+    factor = HELD_BY_LARGEST_DOCUMENTS_FACTOR if request.node.get_closest_marker("largest_documents") else 1
+    held = [line for line in lines if worked_milliseconds(line) > factor * HELD_MILLISECONDS_MAX]
     assert not held, "\n".join(held)
+
+
+def pytest_configure(config):
+    config.addinivalue_line("markers", "largest_documents: writes documents of 8 to 16 MiB, which may hold a loop")
 
 
 def pytest_terminal_summary(terminalreporter):

@@ -268,6 +268,7 @@ def unsent(connection):
     return connection.ask({"serverStatus": 1})["connections"]["unsentBytes"]
 
 
+@pytest.mark.largest_documents
 def test_nothing_more_is_done_for_a_client_that_does_not_read(address, large):
     count = 12
     with Connection(address, timeout=60) as slow:
@@ -285,6 +286,7 @@ def test_nothing_more_is_done_for_a_client_that_does_not_read(address, large):
     assert unsent(large) == 0
 
 
+@pytest.mark.largest_documents
 def test_clients_that_do_not_read_are_let_go_before_memory_is_full(shared_cluster, address, large):
     slow = [Connection(address) for _ in range(40)]
     most = 0

@@ -309,6 +309,7 @@ def test_unacknowledged_writes_arrive(db):
     pytest.fail("the write never arrived")
 
 
+@pytest.mark.largest_documents
 def test_documents_up_to_sixteen_mebibytes(db):
     big = "x" * (16 * 1024 * 1024 - 200)
     db.large.insert_one({"_id": 1, "text": big})

@@ -55,6 +55,7 @@ def test_an_answer_that_no_driver_takes_is_an_error(letters):
     assert failure.value.code == OBJECT_TOO_LARGE
 
 
+@pytest.mark.largest_documents
 def test_a_join_counts_what_belongs_to_one_document(letters):
     letters.large.drop()
     for i in range(7):

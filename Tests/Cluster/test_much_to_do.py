@@ -306,6 +306,7 @@ def test_F01_the_command_bulkWrite_with_kinds_by_turns_happens_once(beside, db, 
     assert db.documents.count_documents({"v": 1}) == 2 * count
 
 
+@pytest.mark.largest_documents
 def test_F02_messages_of_48_mb_from_several_clients(beside, db):
     senders, rounds = size(3, 8), size(1, 3)
     # Like pictures and archives it does not compress: logs and peers get all of it.
@@ -322,6 +323,7 @@ def test_F02_messages_of_48_mb_from_several_clients(beside, db):
     assert db.large.count_documents({}) == 3 * senders * rounds
 
 
+@pytest.mark.largest_documents
 def test_F02_the_largest_documents(beside, db):
     count = size(4, 16)
     for n in range(count):
@@ -426,6 +428,7 @@ def ask_without_reading(address, command, buffer=None):
     return connection
 
 
+@pytest.mark.largest_documents
 def test_F07_clients_that_hardly_read(beside, db):
     db.large.insert_many([{"_id": n, "text": bytes(NEARLY_16_MIB)} for n in range(3)])
     fill(db.documents, 10_000)
@@ -481,6 +484,7 @@ def test_F09_a_document_above_16_mib_is_refused(beside, db):
     assert refused.value.code == 10334  # BSONObjectTooLarge
 
 
+@pytest.mark.largest_documents
 def test_F09_many_clients_that_ask_for_16_mib_each(beside, db):
     db.large.insert_one({"_id": 1, "text": bytes(NEARLY_16_MIB)})
     question = {"find": "large", "filter": {"_id": 1}, "limit": 1, "singleBatch": True}
@@ -513,6 +517,7 @@ def test_F10_a_counter_that_all_increment(beside, db):
         assert counters.find_one()["n"] == clients * turns
 
 
+@pytest.mark.largest_documents
 def test_F10_an_array_of_8_mb_to_which_all_append(beside, db):
     clients, turns = 16, size(2, 20)
     db.lists.insert_one({"_id": 1, "values": ["y" * 1_000] * 8_000})

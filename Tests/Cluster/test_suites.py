@@ -107,6 +107,7 @@ def empty_server(installed_cluster):
 
 
 @pytest.mark.parametrize("file", PYMONGO)
+@pytest.mark.largest_documents
 def test_pymongo(file, pymongo_suite, empty_server):
     check(pymongo_suite.run(f"test/test_{file}.py", {"DB_IP": "127.0.0.1", "DB_PORT": str(empty_server.base)}))
 

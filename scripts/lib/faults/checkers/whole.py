@@ -18,9 +18,9 @@ PROGRESS_SECONDS = 10
 COMMAND_NOT_FOUND = 59
 # A trap of Swift's, or a crash report of its runtime's.
 CRASH = re.compile(r"Fatal error|Precondition failed|\*\*\* Signal|\*\*\* Program crashed|AddressSanitizer|stack smashing")
-# What a node's event loop may work in one go, on a machine that also runs the clients; nodes log what takes 100 ms.
+# What a node's event loop may work in one go; nodes log what takes longer.
 HELD = re.compile(r"worked=(\d+).*the event loop was held")
-HELD_MILLISECONDS_MAX = 1000
+HELD_MILLISECONDS_MAX = 100
 # A node may grow by caches that fill up; not by more than this.
 GROWTH_BYTES = 512 << 20
 DESCRIPTOR_GROWTH = 128
