@@ -212,7 +212,11 @@ actor NodeLoop {
     private func tick() {
         let now = clock.nanoseconds
         tickedAt.store(now, ordering: .relaxed)
+        let stalls = host?.statistics.logStalls
         host?.tick(now: now)
+        if host?.statistics.logStalls != stalls {
+            shared.logger.warning("a write to the Raft log takes too long, the node gives its leaderships away")
+        }
         flush()
         if let failure = host?.failure {
             shared.logger.critical("the node cannot go on", metadata: ["reason": "\(failure)"])

@@ -101,6 +101,7 @@ final class NodeStorage: Sendable {
         let fileSystem = PosixFileSystem(keyring: try openKeyring(directory, for: configuration, on: plain))
         var logOptions = SharedLogOptions()
         logOptions.spaceReserveBytes = UInt64(configuration.spaceReserveBytes)
+        logOptions.segmentsReclaimedAtOnce = 1
         logOptions.defects = configuration.defects
         let log = try SharedLog.open(directory: "\(directory)/raft", fileSystem: fileSystem, options: logOptions)
         try ReplicaFolders(in: "\(directory)/groups", fileSystem).finishLeaving(log)

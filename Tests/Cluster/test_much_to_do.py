@@ -138,7 +138,8 @@ class Beside:
         """How the nodes' logs end."""
         logs = sorted(pathlib.Path(self.cluster.directory).glob("node-*/log"))
         return "\n".join(
-            f"{log.parent.name}: {line[:300]}" for log in logs for line in log.read_text().splitlines()[-4:])
+            f"{log.parent.name}: {line[:300]}" for log in logs
+            for line in [line for line in log.read_text().splitlines() if "slow operation" not in line][-8:])
 
     def processes(self):
         return [pathlib.Path("/proc", path.read_text().strip()) for path in sorted(

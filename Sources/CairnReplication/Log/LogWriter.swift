@@ -1,3 +1,4 @@
+import CairnFiles
 import Synchronization
 
 #if canImport(Glibc)
@@ -72,6 +73,7 @@ public final class LogWriter: Sendable {
     }
 
     private func run() {
+        FileReaper.relieveThisThread()
         while let (batches, completions) = next() {
             let result = write(batches)
             for completion in completions { completion(result) }
@@ -100,7 +102,7 @@ public final class LogWriter: Sendable {
             if let taken { return taken }
             if ends { return nil }
             if idle {
-                hasIdleWork = log.prepareSpare()
+                hasIdleWork = log.reclaimMore() || log.prepareSpare()
             } else if isMarked {
                 bell.wait()
             } else if !bell.wait(milliseconds: Self.idleMilliseconds) {

@@ -61,7 +61,7 @@ extension SharedLog {
 
     /// Gives up segments from the oldest on, as long as nobody needs them or what is needed is little.
     func reclaim(_ state: inout WriterState) throws(SharedLogError) {
-        while true {
+        for _ in 0..<options.segmentsReclaimedAtOnce {
             let current = state.number
             let oldest = directory.withLock { directory -> LogSegment? in
                 guard let oldest = directory.segments.first, oldest.number != current, oldest.pins == 0 else {
@@ -84,6 +84,18 @@ extension SharedLog {
                 throw error
             }
             guard try release(oldest, &state) else { return }
+        }
+        state.mayReclaim = true
+    }
+
+    /// Gives up the next segments that appends have left; false when there are no more. For the idle log thread.
+    func reclaimMore() -> Bool {
+        writer.withLock { state in
+            guard state.mayReclaim, state.failure == nil else { return false }
+            state.mayReclaim = false
+            // An error is kept in the state, and the owner of the next batch hears of it.
+            try? reclaim(&state)
+            return state.mayReclaim
         }
     }
 

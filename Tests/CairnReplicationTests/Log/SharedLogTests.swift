@@ -1,9 +1,10 @@
 import CairnFiles
 import CairnRaft
-import CairnReplication
 import CairnSimulator
 import CairnTestSupport
 import Testing
+
+@testable import CairnReplication
 
 @Suite struct SharedLogTests {
     private let disk = SimulatedFileSystem(seed: 21)
@@ -297,6 +298,21 @@ import Testing
         #expect(try group.entries(from: LogIndex(3), through: LogIndex(4), maxBytes: 1000).count == 2)
         disk.killProcess()
         #expect(try all(open().open(GroupID(1))) == whole)
+    }
+
+    @Test func F12_anAppendWaitsForOneOldSegmentAndTheOthersGoLater() throws {
+        var options = LogWorkload.options()
+        options.segmentsReclaimedAtOnce = 1
+        let log = try open(options)
+        let group = log.open(GroupID(1))
+        try commit(log, group) { group.append(entries(1...40, term: 1, size: 700), to: &$0) }
+        let before = log.statistics.segments
+        try commit(log, group) { group.purge(through: LogIndex(39), in: &$0) }
+        #expect(before >= 20 && log.statistics.segments == before - 1)
+        for _ in 0..<before { _ = log.reclaimMore() }
+        #expect(!log.reclaimMore() && log.statistics.segments <= 2)
+        disk.killProcess()
+        #expect(try all(open().open(GroupID(1))) == entries(40...40, term: 1, size: 700))
     }
 
     @Test func purgedEntriesAreCompactedAndTermsBeforeThemKnown() throws {
