@@ -26,7 +26,7 @@ public struct GroupDatabaseOptions: Sendable {
     public var documentsReadAtOnce = 2_000
     /// Steps (``WorkMeter``) that a request may take where it stands: a millisecond or so. One that needs more is deferred.
     public var stepsAtOnce = 20_000
-    /// Steps that a write may spend on one document where it stands, about five milliseconds; see ``DocumentWork``.
+    /// Steps that a write may spend on one document where it stands; see ``DocumentWork``.
     var stepsOfDocumentAtOnce = 150_000
     /// Bytes of a request's arguments that are read where it stands; a read with more is deferred.
     public var argumentBytesAtOnce = 32 << 10

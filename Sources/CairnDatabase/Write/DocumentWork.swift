@@ -63,7 +63,7 @@ extension Evaluator {
         // A statement that may not read the disk has few steps as a whole. One whose document keeps changing would
         // never end elsewhere.
         guard limit.mayUseDisk, attempt <= WritePreparation.roundsMax else { return try compute() }
-        // To copy the document is no reason: the write does that anyway.
+        // A larger document gets more steps, for the copy that every write makes of it.
         let allowed = options.stepsOfDocumentAtOnce + input.byteCount / 32
         let meter = WorkMeter(steps: allowed)
         let (result, steps) = meter.run { (Result { try compute() }, allowed - meter.stepsLeft) }

@@ -14,8 +14,8 @@ public struct SharedLogOptions: Sendable {
     public var segmentsBeforeCopying = 4
     /// The part of a segment, as a divisor, that may be copied forward: an eighth.
     public var copiedPartDivisor = 8
-    /// Segments that one append gives up; each costs a copy and two syncs, and all groups wait. The others go with later
-    /// appends, or by ``SharedLog/reclaimMore()``.
+    /// Segments that one append gives up; each costs a copy and two syncs, and all groups wait. The others go with
+    /// later appends, or by ``SharedLog/reclaimMore()``.
     package var segmentsReclaimedAtOnce = Int.max
     /// Files kept for recycling.
     public var sparesMax = 2
