@@ -88,6 +88,21 @@ import Testing
         #expect(try group.ids(["a.50000": -1]) == [1])
     }
 
+    @Test func F02_aTrialKeepsFewLargeDocuments() throws {
+        try group.start()
+        let text = Value(String(repeating: "x", count: WritePreparation.keptBytesMax / 4))
+        for id in 0..<8 { try group.insert(["_id": Value(id), "n": Self.n, "t": text]) }
+        let statements: [Document] = (0..<8).map { ["q": ["_id": Value($0)], "u": [["$set": ["v": Self.count]]]] }
+        let request = group.request(.update, [:], statements, session: .test(1, 1))
+        var prepared: PreparedWrite?
+        var kept: [Int] = []
+        while kept.count < 100, try group.step(request, .cacheOnly, &prepared) == nil {
+            kept.append(prepared?.done.count ?? 0)
+        }
+        #expect(kept.max() == 2)
+        #expect(try group.ids(["v": Self.n]).count == 8)
+    }
+
     @Test func F02_longValuesAreSortedElsewhere() throws {
         try group.start()
         for id in 0..<2 { try group.insert(["_id": Value(id), "t": Value(String(repeating: "x", count: 1 << 20))]) }

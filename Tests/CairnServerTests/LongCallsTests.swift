@@ -69,6 +69,32 @@ import Testing
         #expect(frames.map(\.kind) == [.request] && frames[0].payload.readableBytes == 2_000_008)
     }
 
+    @Test func randomPiecesGiveAnErrorOrAMessageOfTheAnnouncedLength() {
+        var random = SeededGenerator(seed: 2)
+        var pieces = CallPieces()
+        var sent: [UInt8] = []
+        var wholes = 0
+        for _ in 0..<20_000 {
+            let call: UInt64 = random.oneIn(9) ? random.next() : 1
+            let length: UInt32 = random.oneIn(9) ? .random(in: 0 ... .max, using: &random) : 6
+            var piece = ByteBuffer()
+            piece.writeMultipleIntegers(call, length, endianness: .little)
+            piece.writeBytes(random.bytes(.random(in: 0...4, using: &random)))
+            if random.oneIn(9) { piece.moveWriterIndex(to: .random(in: 0...piece.writerIndex, using: &random)) }
+            sent += piece.readableBytesView.dropFirst(12)
+            do {
+                guard let whole = try pieces.add(piece) else { continue }
+                #expect(whole.call == call && whole.bytes == sent && sent.count == length)
+                wholes += 1
+            } catch {
+                // The connection ends, and the next one begins from nothing.
+                pieces = CallPieces()
+            }
+            sent = []
+        }
+        #expect(wholes > 100)
+    }
+
     @Test(arguments: [(2, 10, 1), (1, 11, 1), (1, 10, 7), (1, .max, 1)] as [(UInt64, UInt32, Int)])
     func aPieceThatDoesNotContinueTheFirstIsRefused(call: UInt64, length: UInt32, count: Int) throws {
         func piece(_ call: UInt64, _ length: UInt32, _ count: Int) -> ByteBuffer {

@@ -38,6 +38,8 @@ struct WritePreparation: Sendable {
     static let roundsMax = 4
     /// Statements that are prepared together. Each is compared with what those before it have written meanwhile.
     private static let statementsMax = 256
+    /// Bytes of old and new documents at which a trial ends.
+    static let keptBytesMax = 4 << 20
 
     /// - Returns: what is known of the write now.
     /// - Throws: why it must not be evaluated, if there is a reason.
@@ -147,11 +149,23 @@ struct WritePreparation: Sendable {
         prepared.found = search.found
         // What a new document has to keep is checked in the evaluation, now that it is known not to take too long.
         if request.operation == .insert { prepared.rounds = Self.roundsMax }
-        guard isTrial else { return }
-        for (index, statement) in statements.sorted(by: { $0.key < $1.key }) {
+        if isTrial { try tryChanges(statements, in: collection, validation, &prepared, isOverdue) }
+    }
+
+    /// Works out what statements make of the documents that were found for them. Those that it leaves out ask for
+    /// that when their turn comes.
+    private func tryChanges(
+        _ statements: [Int: UpdateStatement], in collection: CollectionState, _ validation: DocumentValidation?,
+        _ prepared: inout PreparedWrite, _ isOverdue: (@Sendable () -> Bool)?
+    ) throws {
+        var tried: Set<[UInt8]> = []
+        var bytesKept = 0
+        for (index, statement) in statements.sorted(by: { $0.key < $1.key }) where bytesKept < Self.keptBytesMax {
             guard
-                let record = search.found[index]?.records.first ?? statement.find.record.map(collection.recordKey(id:)),
-                let bytes = try engine.get(record)
+                let record = prepared.found[index]?.records.first
+                    ?? statement.find.record.map(collection.recordKey(id:)),
+                // The second statement about a document does not meet it as it is now.
+                tried.insert(record).inserted, let bytes = try engine.get(record)
             else { continue }
             let old = Document(trusted: bytes)
             let work = DocumentWork(kind: .change, input: old) {
@@ -164,6 +178,8 @@ struct WritePreparation: Sendable {
                 prepared.found = prepared.found.filter { $0.key < index }
                 return
             }
+            guard let done = prepared.done[index]?[.change] else { continue }
+            bytesKept += old.byteCount + (((try? done.result.get()) as? Update.Outcome)?.document.byteCount ?? 0)
         }
     }
 
