@@ -102,6 +102,7 @@ final class NodeStorage: Sendable {
         var logOptions = SharedLogOptions()
         logOptions.spaceReserveBytes = UInt64(configuration.spaceReserveBytes)
         logOptions.segmentsReclaimedAtOnce = 1
+        logOptions.bytesCopiedAtOnce = 2 << 20
         logOptions.defects = configuration.defects
         let log = try SharedLog.open(directory: "\(directory)/raft", fileSystem: fileSystem, options: logOptions)
         try ReplicaFolders(in: "\(directory)/groups", fileSystem).finishLeaving(log)

@@ -77,7 +77,11 @@ extension SharedLog {
             }
             guard let oldest else { return }
             do throws(SharedLogError) {
-                if !options.defects.contains(.giveUpSegmentInUse) { try copyForward(from: oldest, &state) }
+                if !options.defects.contains(.giveUpSegmentInUse),
+                    try !copyForward(from: oldest, &state, bytesMax: options.bytesCopiedAtOnce)
+                {
+                    break
+                }
             } catch {
                 // Without room the segment stays; writes may still find room in the present one.
                 if error.code == .outOfSpace { return }
@@ -100,7 +104,13 @@ extension SharedLog {
     }
 
     /// Writes again, at the end, what `segment` holds and some group needs: entries, hard states, purge points.
-    func copyForward(from segment: LogSegment, _ state: inout WriterState) throws(SharedLogError) {
+    ///
+    /// - Returns: false when it has stopped at `bytesMax`; the next call goes on from there.
+    @discardableResult
+    func copyForward(
+        from segment: LogSegment, _ state: inout WriterState, bytesMax: Int = .max
+    ) throws(SharedLogError) -> Bool {
+        var bytesLeft = bytesMax
         let needed = directory.withLock { directory in
             directory.groups.filter { group, records in
                 !records.isDestroyed
@@ -108,7 +118,7 @@ extension SharedLog {
                         || records.recordedBase != records.base || segment.live[group] != nil)
             }
         }
-        for (group, records) in needed.sorted(by: { $0.key < $1.key }) {
+        for (group, records) in needed.sorted(by: { $0.key < $1.key }) where bytesLeft > 0 {
             let moved = segment.live[group] != nil
             let record = StateRecord(hardState: records.hardState, base: records.base, damage: records.damage)
             try stageRecord(.state, group, records.incarnation, bytes: StateRecord.byteCount, &state) {
@@ -117,16 +127,24 @@ extension SharedLog {
             state.updates.append(.state(group, records.incarnation, record, segment: state.number))
             guard moved else { continue }
             for (offset, place) in records.places.enumerated() where place.segment == segment.number {
-                try relocate(group, records.incarnation, records.base.index + 1 + offset, place, &state)
+                guard bytesLeft > 0 else { break }
+                if try relocate(group, records.incarnation, records.base.index + 1 + offset, place, &state) {
+                    bytesLeft -= max(Int(place.payloadBytes), Self.bytesOfRead)
+                }
             }
         }
         try flush(&state)
         try sync(&state)
+        return bytesLeft > 0
     }
 
+    /// What the smallest entry counts for: each is a read of its own.
+    static let bytesOfRead = 8 << 10
+
+    /// - Returns: false when the entry cannot be read.
     private func relocate(
         _ group: GroupID, _ incarnation: UInt32, _ index: LogIndex, _ place: EntryPlace, _ state: inout WriterState
-    ) throws(SharedLogError) {
+    ) throws(SharedLogError) -> Bool {
         guard let entry = try? read([place], of: group).first, entry.index == index else {
             // The damage is this group's alone; the others' records move on.
             directory.withLock { directory in
@@ -135,7 +153,7 @@ extension SharedLog {
                     file: directoryPath + "/" + Self.segmentName(place.segment), offset: place.offset,
                     hardStateIsLost: false, reason: "entry \(index) cannot be read")
             }
-            return
+            return false
         }
         let bytes = EntryRecord.headBytes + entry.payload.count
         try stageRecord(.relocatedEntry, group, incarnation, bytes: bytes, &state) {
@@ -147,6 +165,7 @@ extension SharedLog {
             term: entry.term, segment: state.number, offset: offset, payloadBytes: entry.payload.count,
             isSealed: state.segment.cipher != nil)
         state.updates.append(.relocated(group, incarnation, index, target))
+        return true
     }
 
     /// Takes `segment` out of the log and keeps its file as a spare. False if it is needed after all.

@@ -17,6 +17,9 @@ public struct SharedLogOptions: Sendable {
     /// Segments that one append gives up; each costs a copy and two syncs, and all groups wait. The others go with
     /// later appends, or by ``SharedLog/reclaimMore()``.
     package var segmentsReclaimedAtOnce = Int.max
+    /// Bytes that are copied out of an old segment before the next write has its turn. A segment of small entries
+    /// takes seconds as a whole, and a node whose log is silent for so long gives its leaderships away.
+    package var bytesCopiedAtOnce = Int.max
     /// Files kept for recycling.
     public var sparesMax = 2
     /// Recent entries kept in memory for each group; entries that are not durable yet are kept whatever they take.

@@ -1,8 +1,9 @@
 import CairnRaft
-import CairnReplication
 import CairnSimulator
 import CairnTestSupport
 import Testing
+
+@testable import CairnReplication
 
 /// What a group's log must hold: the truth that the shared log is compared to.
 struct ModelGroup: Hashable {
@@ -95,6 +96,7 @@ struct LogWorkload {
         for (groupLog, end) in ends { groupLog.persisted(through: end) }
         if random.oneIn(3) { _ = log.prepareSpare() }
         // As a log does that has nothing to write for a while.
+        if nextBatch % 2 == 0 { _ = log.reclaimMore() }
         if nextBatch % 3 == 0 { try log.markSynced() }
     }
 

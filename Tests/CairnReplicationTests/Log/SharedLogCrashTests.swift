@@ -8,7 +8,11 @@ import Testing
     private static let steps = 60
 
     private func open(_ disk: SimulatedFileSystem) throws -> SharedLog {
-        try SharedLog.open(directory: "raft", fileSystem: disk, options: LogWorkload.options())
+        var options = LogWorkload.options()
+        // As a node has it: the rest goes between two writes.
+        options.segmentsReclaimedAtOnce = 1
+        options.bytesCopiedAtOnce = 16 << 10
+        return try SharedLog.open(directory: "raft", fileSystem: disk, options: options)
     }
 
     @Test func D1_afterAPowerCutAtAnyOperationAPrefixIsThereWithAllThatWasSynced() throws {
