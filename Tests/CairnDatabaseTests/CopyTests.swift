@@ -39,6 +39,36 @@ import Testing
         #expect(try changes(group, .keys, since: version).count == 3)
     }
 
+    @Test(arguments: [false, true])
+    func aDeletionFromTheCopyThatComesAgainLateLeavesWhatWasInsertedSince(foundSomething: Bool) throws {
+        let group = try TestGroup()
+        try group.start()
+        try group.insert(["_id": 1])
+        let request = group.request(.adopt, ["share": "keys"], try changes(group, .keys), session: .test(1, 1))
+        if !foundSomething { try group.delete([:]) }
+        try group.run(request)
+        #expect(try group.insert(["_id": 1])["n"] == 1)
+        try group.run(request)
+        #expect(try group.ids([:]) == [1])
+    }
+
+    @Test func aCopyGetsItsOriginalsNameInOneLogEntryHoweverWorkIsCut() throws {
+        var options = GroupDatabaseOptions()
+        options.changeCostAtOnce = 1
+        options.proposalBytesMax = 1
+        let group = try TestGroup(options: options)
+        try group.lead()
+        group.descriptor.id = .catalog
+        try group.run(GroupRequest(.installDescriptor, collection: .catalog, body: group.descriptor.document))
+        let statements: [Document] = [1, 2].map { ["q": ["_id": $0], "u": ["ns": $0], "upsert": true] }
+        let request = GroupRequest(.update, collection: .catalog, epoch: 1, session: .test(1, 1), documents: statements)
+        let outcome = group.database.evaluate(request, group.context, mode: .cacheOnly).outcome
+        guard case .answer(.reply(let reply)) = outcome else { throw DatabaseError(.malformed, "it was cut") }
+        let before = group.log.count
+        group.propose()
+        #expect(reply.body["n"] == 2 && group.log.count == before + 1)
+    }
+
     @Test func whatHasChangedGoesFromTheCopyWithItsIndexEntries() throws {
         let group = try TestGroup()
         try group.start([.on(1, ["a": 1], unique: true)])

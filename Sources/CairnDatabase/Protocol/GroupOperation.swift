@@ -98,7 +98,7 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
     case changes = 23
     /// What a copy takes over besides documents: body `{share: "keys" | "sessions"}`, documents as ``changes`` gave them → body
     /// `{}`. Documents with those keys are deleted. Sessions' records count for retried writes to this collection until its
-    /// descriptor's ``CollectionDescriptor/retriesUntil``. Idempotent.
+    /// descriptor's ``CollectionDescriptor/retriesUntil``. With a session it is carried out once.
     case adopt = 24
     /// Closes the request's read version: nothing is committed at or below it any more, whoever leads. → body `{last: int64}`: a replica
     /// that has applied everything up to that version has all that a read at the closed one sees. Or body `{newest: int64}`, when more

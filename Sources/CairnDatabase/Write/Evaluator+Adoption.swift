@@ -32,11 +32,16 @@ enum AdoptedSessions {
 
 extension Evaluator {
     /// Takes over into a copy what ``GroupOperation/changes`` gave of the original: deletes what has changed there, so that it can
-    /// be inserted anew, or files the sessions' records. The same again does no harm.
+    /// be inserted anew, or files the sessions' records.
+    ///
+    /// A deletion is numbered like a client's write: a second copy of the request that comes late would delete what
+    /// was inserted since.
     func adopt(
         _ request: GroupRequest, _ collection: CollectionState, _ context: EvaluationContext
     ) throws -> GroupReply {
         let share = try CopyShare(of: request)
+        var run = try beginStatements(request, collection, context)
+        guard run.earlierResult(0) == nil else { return GroupReply() }
         for document in request.documents {
             guard let key = document["k"]?.asBinary else { throw QueryError(.badValue, "adopt: a key is missing") }
             switch share {
@@ -57,6 +62,8 @@ extension Evaluator {
             }
             if isBatchFull { closeBatch(nowMilliseconds: context.nowMilliseconds) }
         }
+        run.executed(0, StatementResult())
+        run.flush(into: self)
         return GroupReply()
     }
 

@@ -237,6 +237,7 @@ extension Evaluator {
             run.flush(into: self)
             throw error
         }
+        if isIndivisible, index + 1 < run.count { return }
         if isBatchFull {
             run.flush(into: self)
             closeBatch(nowMilliseconds: context.nowMilliseconds)

@@ -35,6 +35,8 @@ final class Evaluator {
 
     /// Whether the request at hand is exempt from the rules of its collection (`bypassDocumentValidation`).
     private var bypassesValidation = false
+    /// Whether all of the request at hand goes into one log entry, without a pause.
+    private(set) var isIndivisible = false
 
     var sessions: [SessionID: SessionRecord] = [:]
     var claims: [SessionID: WriteClaim] = [:]
@@ -258,6 +260,8 @@ final class Evaluator {
         _ request: GroupRequest, _ context: EvaluationContext, _ mode: ReadMode, _ prepared: PreparedWrite? = nil,
         share: WriteShare? = nil
     ) throws -> Evaluation {
+        isIndivisible = request.isExchangeOfNames
+        let (mode, prepared) = isIndivisible ? (.any, nil) : (mode, prepared)
         self.prepared = prepared
         defer { self.prepared = nil }
         isBounded = mode == .cacheOnly || prepared?.hasReaders == true
@@ -438,4 +442,15 @@ final class Evaluator {
         let reply = GroupReply(body: ["version": .int64(Int64(bitPattern: version.rawValue))])
         return Evaluation(.answer(.reply(reply)), restsOn: position, wrote: position == openPosition)
     }
+}
+
+extension GroupRequest {
+    /// Two updates of the catalog's entries, by which one collection takes another's name. Between them the name is
+    /// free: a reader would find nothing, and a writer would make a new collection.
+    fileprivate var isExchangeOfNames: Bool { collection == .catalog && operation == .update && documents.count == 2 }
+}
+
+extension CollectionID {
+    /// The meta group's collection with an entry for each of the others.
+    public static let catalog = CollectionID(1)
 }

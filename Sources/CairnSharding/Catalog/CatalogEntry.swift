@@ -94,7 +94,7 @@ enum CatalogCollections {
 
     /// One document a collection, see ``CatalogEntry``.
     static let collections = CollectionDescriptor(
-        id: CollectionID(1), uuid: [UInt8](repeating: 0, count: 15) + [1], database: "config", name: "collections",
+        id: .catalog, uuid: [UInt8](repeating: 0, count: 15) + [1], database: "config", name: "collections",
         indexes: [IndexDescriptor(id: IndexID(1), name: "ns_1", key: ["ns": 1], isUnique: true)],
         placement: .single, chunks: ShardMap.whole(in: 0))
 

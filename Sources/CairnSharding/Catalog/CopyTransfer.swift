@@ -210,7 +210,9 @@ final class CopyTransfer {
             return copy.groups.map { group in
                 Question(
                     GroupID(group),
-                    GroupRequest(.adopt, collection: copy.id, epoch: copy.epoch, body: body, documents: page), copy)
+                    GroupRequest(
+                        .adopt, collection: copy.id, epoch: copy.epoch, session: share == .keys ? stamp : nil,
+                        body: body, documents: page), copy)
             }
         }
         var shares: [UInt32: [Document]] = [:]
