@@ -7,6 +7,7 @@ What is compared is what a driver sees: documents byte for byte, options, indexe
 `write` may come to write more; what folders of older builds hold is compared as far as their expected.json goes.
 """
 
+import contextlib
 import datetime
 import hashlib
 import json
@@ -28,6 +29,7 @@ from bson import (
 )
 from pymongo import ASCENDING, DESCENDING, HASHED, MongoClient
 from pymongo.collation import Collation
+from pymongo.errors import OperationFailure
 
 DATABASE = "released"
 CASELESS = Collation("en", strength=2)
@@ -76,6 +78,14 @@ def write(db):
     db.checked.insert_many([{"_id": i, "n": i} for i in range(20)])
     db.create_collection("caseless", collation=CASELESS)
     db.caseless.insert_many([{"_id": i, "name": name} for i, name in enumerate(["Ann", "ann", "Bob", "éva", "Eva"])])
+    db.members.create_index("name", unique=True, collation=CASELESS)
+    db.members.create_index("roles.id", unique=True, sparse=True)
+    db.members.insert_many([{"_id": 1, "name": "Malmo", "roles": []}, {"_id": 2, "name": "Ann", "roles": [{"id": 1}]}])
+    # What builds took before they had ICU and PCRE2.
+    with contextlib.suppress(OperationFailure):
+        db.members.insert_one({"_id": 3, "name": "\N{FULLWIDTH LATIN CAPITAL LETTER A}nn"})
+        db.create_collection("lenient", validator={"mail": {"$regex": "@", "$options": "g"}})
+        db.lenient.insert_one({"_id": 1, "mail": "a@b"})
     db.command("create", "clustered", clusteredIndex={"key": {"_id": 1}, "unique": True})
     db.clustered.insert_many([{"_id": i, "n": -i} for i in range(50)])
     db.create_collection("seen", viewOn="plain", pipeline=[
