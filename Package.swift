@@ -54,7 +54,9 @@ let package = Package(
         .systemLibrary(name: "CSnappy", providers: [.apt(["libsnappy-dev"])]),
         .systemLibrary(name: "COpenSSL", pkgConfig: "libcrypto", providers: [.apt(["libssl-dev"])]),
         .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
+        .systemLibrary(name: "CPCRE2", pkgConfig: "libpcre2-8", providers: [.apt(["libpcre2-dev"])]),
         .systemLibrary(name: "CMalloc"),
+        .systemLibrary(name: "CDirectIO"),
         .target(name: "CCRC32C"),
         .target(name: "CStepCount"),
         .target(name: "CPrefetch"),
@@ -73,7 +75,7 @@ let package = Package(
         .target(
             name: "CairnFiles",
             dependencies: [
-                "CCRC32C", "COpenSSL", "CShortSeal", "CSnappy",
+                "CCRC32C", "CDirectIO", "COpenSSL", "CShortSeal", "CSnappy",
                 .product(name: "SystemPackage", package: "swift-system"),
             ],
             swiftSettings: swiftSettings),
@@ -82,7 +84,10 @@ let package = Package(
             name: "CairnRaft",
             dependencies: ["CairnDefects", .product(name: "DequeModule", package: "swift-collections")],
             swiftSettings: swiftSettings),
-        .target(name: "CairnQuery", dependencies: ["CairnBSON", "CStepCount"], swiftSettings: swiftSettings),
+        .target(
+            name: "CairnQuery", dependencies: ["CairnBSON", "CPCRE2", "CStepCount"], swiftSettings: swiftSettings,
+            // Collations are those of the ICU that comes with the toolchain.
+            linkerSettings: [.linkedLibrary("_FoundationICU")]),
         .target(
             name: "CairnDatabase",
             dependencies: ["CairnBSON", "CairnDefects", "CairnFiles", "CairnQuery", "CairnStorage"],

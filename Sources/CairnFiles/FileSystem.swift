@@ -44,6 +44,8 @@ public protocol FileSystem: Sendable {
     func rename(_ source: String, to target: String) throws(FileError)
 
     /// Gives the file at `source` one more name.
+    ///
+    /// - Throws: code `unsupported` where the file system has no hard links.
     func link(_ source: String, to target: String) throws(FileError)
 
     func remove(_ path: String) throws(FileError)

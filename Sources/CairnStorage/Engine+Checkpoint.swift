@@ -5,9 +5,15 @@ extension Engine {
     /// Makes a consistent copy in `target`, which must not exist, and returns its mark.
     ///
     /// Flushes first, so the copy has everything that was applied before the call. It shares the tables with this engine
-    /// by hard links, so both must be on one device, and ``open(directory:fileSystem:options:background:)`` opens it.
+    /// by hard links, or copies them, and ``open(directory:fileSystem:options:background:)`` opens it.
     /// When this returns it is durable. Blocks; not for event loops.
     public func checkpoint(into target: String) throws(StorageError) -> UInt64 {
+        try checkpoint(into: target, lends: false).mark
+    }
+
+    /// - Parameter lends: whether tables that cannot be linked stay where they are, for who only reads the files once.
+    package func checkpoint(into target: String, lends: Bool) throws(StorageError) -> (mark: UInt64, LentTables) {
+        var lent = LentTables()
         try flush()
         // The tables are held on to, so no compaction takes a file away before it is linked.
         let (state, tables) = manifest.withLock { manifest in (manifest.state, view.withLock { $0.tables }) }
@@ -18,7 +24,18 @@ extension Engine {
             try fileSystem.createDirectory(target)
             for table in tables.all {
                 let file = FileName.table(table.description.number)
-                try fileSystem.link(file.path(in: directory), to: file.path(in: target))
+                let (source, copy) = (file.path(in: directory), file.path(in: target))
+                do throws(FileError) {
+                    if lends {
+                        try fileSystem.link(source, to: copy)
+                    } else {
+                        try fileSystem.linkOrCopy(source, to: copy)
+                    }
+                } catch {
+                    guard lends, error.code == .unsupported else { throw error }
+                    lent.paths[String(copy.dropFirst(target.count + 1))] = source
+                    lent.tables.append(table)
+                }
             }
             // Starting the manifest syncs the directory before CURRENT appears in it, and after.
             var copy = Manifest(fileSystem: fileSystem, directory: target, state: state)
@@ -30,6 +47,15 @@ extension Engine {
             if failure.code == .failed { fail(failure) }
             throw failure
         }
-        return state.mark
+        return (state.mark, lent)
     }
+}
+
+/// Tables that belong to a checkpoint and are not in its directory. Their files stay for as long as this value lives.
+public struct LentTables: Sendable {
+    /// Where each is, by the name that it has in the checkpoint.
+    public fileprivate(set) var paths: [String: String] = [:]
+    fileprivate var tables: [Table] = []
+
+    public init() {}
 }

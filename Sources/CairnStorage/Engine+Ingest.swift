@@ -111,7 +111,7 @@ extension Engine {
             description.number = makeFileNumber()
             let path = FileName.table(description.number).path(in: directory)
             numbers.append(description.number)
-            try mappingFileErrors { () throws(FileError) in try fileSystem.link(table.path, to: path) }
+            try mappingFileErrors { () throws(FileError) in try fileSystem.linkOrCopy(table.path, to: path) }
             let size = try mappingFileErrors { () throws(FileError) in try fileSystem.size(of: path) }
             guard size == description.byteCount else {
                 throw StorageError(

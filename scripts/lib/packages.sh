@@ -3,9 +3,10 @@
 # install_packages build|test|demo|compare|faults|bench-NAME: makes sure that the Debian packages for that purpose are installed. Where it may
 # not install them it prints the one command that does, and fails.
 install_packages() {
-    local wanted=(libsnappy-dev libssl-dev zlib1g-dev) missing=() package
+    local wanted=(libpcre2-dev libsnappy-dev libssl-dev zlib1g-dev) missing=() package
     case $1 in
-    test) wanted+=(python3 python3-venv faketime) ;;
+    test) wanted+=(python3 python3-venv faketime gcc) ;;
+    suites) wanted+=(iproute2) ;;
     demo | bench-failover) wanted+=(python3 python3-venv) ;;
     compare) wanted+=(python3 etcd-server nghttp2-client postgresql) ;;
     bench-replication) wanted+=(python3 etcd-server nghttp2-client) ;;

@@ -1,16 +1,20 @@
+internal import CDirectIO
+
 /// Bytes at an address and of a size that direct writes may have.
 @safe
 struct AlignedBuffer: ~Copyable {
-    /// Covers the logical block of every disk in use.
-    static let alignment = 4096
+    let alignment: Int
     /// Whoever syncs another file meanwhile waits for about one write of this size.
     private static let capacity = 256 << 10
 
     private let base: UnsafeMutableRawPointer
     private(set) var count = 0
 
-    init() {
-        unsafe base = .allocate(byteCount: Self.capacity, alignment: Self.alignment)
+    init(for descriptor: Descriptor) {
+        let told = Int(cairn_direct_alignment(descriptor.raw))
+        // A page covers the block of most disks. Where it does not and nobody says so, the first write finds out.
+        alignment = told.nonzeroBitCount == 1 && told < Self.capacity ? max(told, 4096) : 4096
+        unsafe base = .allocate(byteCount: Self.capacity, alignment: alignment)
     }
 
     deinit { unsafe base.deallocate() }
@@ -18,7 +22,7 @@ struct AlignedBuffer: ~Copyable {
     var isFull: Bool { count == Self.capacity }
 
     /// Its count, up to whole blocks.
-    var paddedCount: Int { (count + Self.alignment - 1) & ~(Self.alignment - 1) }
+    var paddedCount: Int { (count + alignment - 1) & ~(alignment - 1) }
 
     /// Takes as many of `bytes` as fit, and returns how many.
     mutating func append(_ bytes: RawSpan) -> Int {
@@ -36,7 +40,7 @@ struct AlignedBuffer: ~Copyable {
 
     /// Drops all whole blocks; returns how many bytes that were.
     mutating func removeWholeBlocks() -> Int {
-        let whole = count & ~(Self.alignment - 1)
+        let whole = count & ~(alignment - 1)
         // Safety: both ranges lie within the first `count` bytes.
         if whole > 0, whole < count { unsafe base.copyMemory(from: base + whole, byteCount: count - whole) }
         count -= whole

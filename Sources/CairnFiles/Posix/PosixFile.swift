@@ -15,7 +15,7 @@ final class Descriptor: Sendable {
     init(_ path: String, _ flags: Int32, _ operation: FileError.Operation) throws(FileError) {
         self.path = path
         var opened: Int32
-        repeat { opened = unsafe open(path, flags | O_CLOEXEC, 0o644) } while opened < 0 && errno == EINTR
+        repeat { opened = unsafe open(path, flags | O_CLOEXEC, 0o600) } while opened < 0 && errno == EINTR
         guard opened >= 0 else { throw FileError(system: errno, operation, path: path) }
         number = Atomic(opened)
     }
@@ -82,10 +82,18 @@ final class Descriptor: Sendable {
                 written += count
             } else if count == 0 {
                 throw FileError(.io, .write, path: path, offset: offset + UInt64(written), reason: "nothing written")
-            } else if errno != EINTR {
-                throw FileError(system: errno, .write, path: path, offset: offset + UInt64(written))
+            } else if case let reason = errno, reason != EINTR, reason != EINVAL || !endDirectWrites() {
+                throw FileError(system: reason, .write, path: path, offset: offset + UInt64(written))
             }
         }
+    }
+
+    /// Goes through the page cache from now on: some file systems take `O_DIRECT` and refuse the writes.
+    ///
+    /// - Returns: false when it did so already.
+    private func endDirectWrites() -> Bool {
+        let flags = fcntl(raw, F_GETFL)
+        return flags >= 0 && flags & Self.directFlag != 0 && fcntl(raw, F_SETFL, flags & ~Self.directFlag) == 0
     }
 
     func read(at offset: UInt64, upTo count: Int) throws(FileError) -> [UInt8] {

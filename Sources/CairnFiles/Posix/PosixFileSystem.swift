@@ -105,7 +105,7 @@ public struct PosixFileSystem: FileSystem {
         if try isDirectory(path) { return }
         let parent = Self.directory(of: path)
         if parent != path { try createDirectory(parent) }
-        guard unsafe mkdir(path, 0o755) == 0 || errno == EEXIST else {
+        guard unsafe mkdir(path, 0o700) == 0 || errno == EEXIST else {
             throw FileError(system: errno, .createDirectory, path: path)
         }
         guard try isDirectory(path) else {
@@ -145,6 +145,32 @@ public struct PosixFileSystem: FileSystem {
         var status = statvfs()
         guard unsafe statvfs(path, &status) == 0 else { throw FileError(system: errno, .freeSpace, path: path) }
         return UInt64(status.f_bavail) * UInt64(status.f_frsize)
+    }
+
+    /// Bytes of the file system that `path` is on, and how many of them are in use.
+    package func usage(at path: String) throws(FileError) -> (used: UInt64, total: UInt64) {
+        var status = statvfs()
+        guard unsafe statvfs(path, &status) == 0 else { throw FileError(system: errno, .freeSpace, path: path) }
+        let (blocks, size) = (UInt64(status.f_blocks), UInt64(status.f_frsize))
+        return ((blocks - min(blocks, UInt64(status.f_bavail))) * size, blocks * size)
+    }
+
+    /// Takes all rights from group and others: to a folder, and to all that has or lies below one of these names in
+    /// it. Leaves what is another user's or shared like `/tmp`, and does not follow links that it finds.
+    package func restrictToOwner(_ directory: String, with names: [String]) throws(FileError) {
+        let top = directory + "/"
+        var waiting = names.map { top + $0 } + [top]
+        while let path = waiting.popLast() {
+            var status = stat()
+            guard unsafe lstat(path, &status) == 0, status.st_mode & S_IFMT != S_IFLNK else { continue }
+            let isOwn = (status.st_uid == geteuid() || geteuid() == 0) && status.st_mode & S_ISVTX == 0
+            if isOwn, status.st_mode & 0o077 != 0, unsafe chmod(path, status.st_mode & 0o700) != 0 {
+                throw FileError(system: errno, .open, path: path, reason: "chmod")
+            }
+            if status.st_mode & S_IFMT == S_IFDIR, path != top {
+                waiting += ((try? list(path)) ?? []).map { "\(path)/\($0)" }
+            }
+        }
     }
 
     public func makeFileID() -> UInt64 {
@@ -188,6 +214,7 @@ extension FileError {
             case ENOENT: .notFound
             case EEXIST, ENOTEMPTY: .exists
             case ENOSPC, EDQUOT, EFBIG: .outOfSpace
+            case EPERM, EOPNOTSUPP, ENOSYS, EXDEV, EMLINK: operation == .link ? .unsupported : .io
             default: .io
             }
         let text = Errno(rawValue: number).description

@@ -15,7 +15,7 @@ import Synchronization
 ///   on, less than a block between two writes.
 final class PosixOverwriteFile: WritableFile {
     private struct State: ~Copyable {
-        var block = AlignedBuffer()
+        var block: AlignedBuffer
         var blockOffset: UInt64 = 0
         var size: UInt64
         var end: UInt64 { blockOffset + UInt64(block.count) }
@@ -39,7 +39,7 @@ final class PosixOverwriteFile: WritableFile {
     private init(path: String, descriptor: Descriptor, size: UInt64) {
         self.path = path
         self.descriptor = descriptor
-        state = Mutex(State(size: size))
+        state = Mutex(State(block: AlignedBuffer(for: descriptor), size: size))
     }
 
     var size: UInt64 { state.withLock { $0.size } }

@@ -17,7 +17,7 @@ import Synchronization
 ///   ``AlignedBuffer/alignment``.
 final class PosixStreamFile: WritableFile {
     private struct State: ~Copyable {
-        var buffer = AlignedBuffer()
+        var buffer: AlignedBuffer
         /// Where in the file the buffer's first byte belongs.
         var bufferOffset: UInt64 = 0
         var end: UInt64 { bufferOffset + UInt64(buffer.count) }
@@ -25,7 +25,7 @@ final class PosixStreamFile: WritableFile {
 
     let path: String
     private let descriptor: Descriptor
-    private let state = Mutex(State())
+    private let state: Mutex<State>
 
     /// Makes the file, or returns nil where the file system has no direct writes.
     ///
@@ -45,6 +45,7 @@ final class PosixStreamFile: WritableFile {
     private init(path: String, descriptor: Descriptor) {
         self.path = path
         self.descriptor = descriptor
+        state = Mutex(State(buffer: AlignedBuffer(for: descriptor)))
     }
 
     var size: UInt64 { state.withLock { $0.end } }

@@ -1,4 +1,5 @@
 public import CairnRaft
+public import CairnStorage
 
 /// What a group replicates: a tablet that takes committed entries in order and says how far it is.
 ///
@@ -49,6 +50,9 @@ public protocol ReplicatedStateMachine: AnyObject {
     /// that the copy holds, which must be ``appliedIndex``.
     func checkpoint(into directory: String) throws -> LogIndex
 
+    /// The same without copying, which would hold the loop where the file system has no hard links.
+    func lendCheckpoint(into directory: String) throws -> (LogIndex, LentTables)
+
     /// Bytes that a checkpoint would have to write first; ``advanceDurability()`` has that done in the background.
     var unflushedBytes: Int { get }
 
@@ -70,4 +74,10 @@ extension ReplicatedStateMachine {
     /// A tablet that cannot tell never is.
     public var damage: String? { nil }
     public func noteDamage() {}
+}
+
+extension ReplicatedStateMachine {
+    public func lendCheckpoint(into directory: String) throws -> (LogIndex, LentTables) {
+        (try checkpoint(into: directory), LentTables())
+    }
 }

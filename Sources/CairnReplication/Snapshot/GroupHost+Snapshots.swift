@@ -94,13 +94,13 @@ extension GroupHost {
         let path = "\(parent)/\(Self.outgoingPrefix)\(peer.rawValue)-\(transfer.number)"
         do {
             try fileSystem.createDirectory(parent)
-            let index = try replica.stateMachine.checkpoint(into: path)
+            let (index, lent) = try replica.stateMachine.lendCheckpoint(into: path)
             guard let metadata = replica.core.snapshotMetadata(at: index) else {
                 throw ReplicationError(.stateMachine, group: replica.group, "no entry \(index) to take a snapshot at")
             }
             let sender = try SnapshotSender(
-                peer: peer, transfer: transfer, metadata: metadata, directory: path, fileSystem: fileSystem,
-                options: options, now: now)
+                peer: peer, transfer: transfer, metadata: metadata, directory: path, lent: lent,
+                fileSystem: fileSystem, options: options, now: now)
             replica.senders.append(sender)
             replica.refills[peer] = sender.totalBytes
             pump(sender, of: replica)

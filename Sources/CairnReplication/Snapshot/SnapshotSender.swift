@@ -1,5 +1,6 @@
 import CairnFiles
 import CairnRaft
+import CairnStorage
 
 /// Streams one checkpoint to one follower.
 ///
@@ -15,6 +16,7 @@ final class SnapshotSender {
     private(set) var acknowledged: UInt64 = 0
 
     private let fileSystem: any FileSystem
+    private let lent: LentTables
     private let files: [SnapshotFile]
     /// Where each file begins in the row of bytes.
     private let starts: [UInt64]
@@ -25,22 +27,23 @@ final class SnapshotSender {
     private var lastSent: UInt64
     private var open: (file: Int, handle: any ReadableFile)?
 
-    /// - Parameter directory: a complete checkpoint as of `metadata`.
+    /// - Parameter directory: with `lent`, a complete checkpoint as of `metadata`.
     init(
         peer: NodeID, transfer: SnapshotTransfer, metadata: SnapshotMetadata, directory: String,
-        fileSystem: any FileSystem, options: GroupHostOptions, now: UInt64
+        lent: LentTables = LentTables(), fileSystem: any FileSystem, options: GroupHostOptions, now: UInt64
     ) throws(FileError) {
         self.peer = peer
         self.transfer = transfer
         self.metadata = metadata
         self.directory = directory
         self.fileSystem = fileSystem
+        self.lent = lent
         self.options = options
         var files: [SnapshotFile] = []
         var starts: [UInt64] = []
         var total: UInt64 = 0
-        for name in try fileSystem.list(directory) {
-            let byteCount = try fileSystem.size(of: directory + "/" + name)
+        for name in try fileSystem.list(directory) + lent.paths.keys.sorted() {
+            let byteCount = try fileSystem.size(of: lent.paths[name] ?? directory + "/" + name)
             files.append(SnapshotFile(name: name, byteCount: byteCount))
             starts.append(total)
             total += byteCount
@@ -121,7 +124,7 @@ final class SnapshotSender {
         if let open, open.file == file { return open.handle }
         try open?.handle.close()
         open = nil
-        let handle = try fileSystem.open(directory + "/" + files[file].name)
+        let handle = try fileSystem.open(lent.paths[files[file].name] ?? directory + "/" + files[file].name)
         open = (file, handle)
         return handle
     }

@@ -78,6 +78,11 @@ extension DataGroup: ReplicatedStateMachine {
         LogIndex(rawValue: try database.engine.checkpoint(into: directory))
     }
 
+    public func lendCheckpoint(into directory: String) throws -> (LogIndex, LentTables) {
+        let (mark, lent) = try database.engine.checkpoint(into: directory, lends: true)
+        return (LogIndex(rawValue: mark), lent)
+    }
+
     /// Takes the snapshot's files into a directory of their own, and then says with one atomic write that this is the tablet.
     public func install(from directory: String) throws {
         precondition(!role.isLeader, "a leader installs no snapshot")

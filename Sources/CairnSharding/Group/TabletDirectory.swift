@@ -41,7 +41,10 @@ enum TabletDirectory {
         try fileSystem.removeTree(target)
         try fileSystem.createDirectory(target)
         for file in try fileSystem.list(source) {
-            try fileSystem.link("\(source)/\(file)", to: "\(target)/\(file)")
+            do throws(FileError) { try fileSystem.link("\(source)/\(file)", to: "\(target)/\(file)") } catch {
+                guard error.code == .unsupported else { throw error }
+                try fileSystem.rename("\(source)/\(file)", to: "\(target)/\(file)")
+            }
         }
         try fileSystem.synchronizeDirectory(target)
         try fileSystem.replace("\(directory)/\(pointer)", with: Array(new.utf8))
