@@ -193,8 +193,18 @@ actor RoutingCore {
         }
         running += 1
         defer { ended() }
+        guard Router.handles(request.name) else {
+            return try await askNode(
+                command.removing("$db").appending("$db", .text(database)), timeout: timeout ?? .seconds(15))
+        }
         // Whoever calls: the waits of the router are over on this loop.
         return await withTaskExecutorPreference(tasks) { await router.run(request) }
+    }
+
+    /// For the commands that a node answers itself: the first one that can be reached does.
+    private func askNode(_ command: Document, timeout: Duration) async throws(ClientError) -> Document {
+        let nodes = try ConnectionString((layout?.nodes ?? []).map(\.clientAddress).joined(separator: ","))
+        return try await ClusterDiscovery.ask(nodes, command, on: eventLoop, timeout: TimeAmount(timeout))
     }
 
     /// As ``run(_:sequences:in:timeout:)``, with the usual time, for a caller that waits in no task.

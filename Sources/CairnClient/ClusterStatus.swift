@@ -22,10 +22,14 @@ public struct ClusterStatus: Sendable {
         public var lag: [UInt64: Int64]
         public var logBytes: Int64
         public var failures: [String]
+        /// The nodes that have a vote, as the leader says.
+        public var voters: [UInt64] = []
     }
 
     public var nodes: [Node]
     public var groups: [Group]
+    /// What is planned.
+    package var layout: ClusterLayout
 
     public var silentNodes: [UInt64] { nodes.filter { $0.reply == nil }.map(\.id) }
     public var leaderlessGroups: [UInt32] { groups.filter { $0.leader == nil }.map(\.id) }
@@ -53,7 +57,12 @@ public struct ClusterStatus: Sendable {
                 guard let replica = node.reply?.replica(of: group.id.rawValue) else { continue }
                 let term = replica["term"]?.int64Exactly ?? 0
                 // Of two that believe to lead, the one of the higher term does.
-                if replica["role"]?.stringValue == "leader", term >= result.term { result.leader = node.id }
+                if replica["role"]?.stringValue == "leader", term >= result.term {
+                    result.leader = node.id
+                    result.voters = (replica["voters"]?.asArray ?? []).compactMap {
+                        $0.int64Exactly.map(UInt64.init(clamping:))
+                    }
+                }
                 result.term = max(result.term, term)
                 result.commitIndex = max(result.commitIndex, replica["commitIndex"]?.int64Exactly ?? 0)
                 result.logBytes = max(result.logBytes, replica["logBytes"]?.int64Exactly ?? 0)
@@ -67,7 +76,7 @@ public struct ClusterStatus: Sendable {
             }
             return result
         }
-        return ClusterStatus(nodes: nodes, groups: groups)
+        return ClusterStatus(nodes: nodes, groups: groups, layout: layout)
     }
 }
 

@@ -57,7 +57,7 @@ public struct GroupDatabaseOptions: Sendable {
     /// The largest document.
     public var documentBytesMax = 16 << 20
     /// The largest index entry.
-    public var indexEntryBytesMax = 256 << 10
+    public var indexEntryBytesMax = 1 << 20
     /// Session records that the leader keeps decoded.
     public var cachedSessionsMax = 10_000
     /// Distinguishes this process' cursors from those of any other, so that a cursor is never taken for another node's:

@@ -15,7 +15,7 @@ public struct Distinct: Sendable {
         self.collation = collation
     }
 
-    /// - Throws: code 10334 (BSONObjectTooLarge) when the values no longer fit into one reply.
+    /// - Throws: code 17217 when the values no longer fit into one reply.
     public mutating func add(_ document: Document) throws(QueryError) {
         try collect(.document(document), from: 0)
     }
@@ -32,7 +32,7 @@ public struct Distinct: Sendable {
         default: byteCount += 24
         }
         guard byteCount < 16 << 20 else {
-            throw QueryError(.bsonObjectTooLarge, "distinct too big, 16mb cap")
+            throw QueryError(ErrorCode(17217), "distinct too big, 16mb cap")
         }
     }
 

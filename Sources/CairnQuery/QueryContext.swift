@@ -5,8 +5,15 @@ import CairnBSON
 public struct QueryContext: Sendable {
     /// `$$NOW`, in milliseconds since 1970 UTC.
     public var nowMilliseconds: Int64
-    /// `$$CLUSTER_TIME`, when the deployment has one.
+    /// `$$CLUSTER_TIME`; nil for the second of `$$NOW`, which is what replies have as their `$clusterTime`.
     public var clusterTime: Timestamp?
+    var timestamp: Timestamp {
+        clusterTime ?? Timestamp(seconds: UInt32(truncatingIfNeeded: nowMilliseconds / 1000), increment: 1)
+    }
+    /// Whether a replacement keeps its `Timestamp(0, 0)` (`bypassEmptyTsReplacement`).
+    public var keepsEmptyTimestamps = false
+    /// The key patterns of the collection's indexes; see ``SortSpecification/breakingTies(as:)``.
+    public var indexKeys: [Document] = []
     /// The command's `let`, already evaluated.
     public var variables: [(name: String, value: Value)]
     /// Seeds `$rand`, `$sample` and `$sampleRate`: the query engine has no randomness of its own.

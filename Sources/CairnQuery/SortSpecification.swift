@@ -18,6 +18,8 @@ public struct SortSpecification: Sendable {
     /// How strings are compared; nil for by their bytes.
     public let collation: Collation?
 
+    private var tiesDescend = false
+
     /// - Throws: code 15974 and its neighbours for what is no sort order.
     public init(parsing document: Document, collation: Collation? = nil) throws(QueryError) {
         source = document
@@ -114,15 +116,26 @@ public struct SortSpecification: Sendable {
         return encode(values)
     }
 
-    /// As ``sortKey(of:)``, but documents that are equal to the order are told apart by their `_id`, which goes in the direction of the first
-    /// field.
+    /// The order for a collection with indexes of these key patterns.
     ///
-    /// That is how an ascending index gives them, read either way. So documents in one order come the same way from memory as from an index,
-    /// and from several groups as from one, and who pages through them sees each once.
+    /// An index that is read backwards gives equal documents by falling `_id`. Where one has the first field, they
+    /// come so from memory as well, whichever plan is taken.
+    public func breakingTies(as indexKeys: @autoclosure () -> [Document]) -> SortSpecification {
+        guard let first = parts.first, first.isDescending else { return self }
+        var order = self
+        order.tiesDescend = indexKeys().contains { key in
+            key.contains(first.path.string) || key.first?.name.utf8.last == UInt8(ascii: "*")
+        }
+        return order
+    }
+
+    /// As ``sortKey(of:)``, but documents that are equal to the order are told apart by their `_id`, which is the
+    /// order in which a scan finds them. So they come the same way from several groups as from one, and who pages
+    /// through them sees each once.
     public func totalKey(of document: Document) throws(QueryError) -> [UInt8] {
         var bytes = try sortKey(of: document)
         if let id = document["_id"] {
-            KeyEncoding.append(id, descending: parts.first?.isDescending ?? false, to: &bytes)
+            KeyEncoding.append(id, descending: tiesDescend, to: &bytes)
         }
         return bytes
     }

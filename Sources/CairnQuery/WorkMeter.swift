@@ -88,6 +88,10 @@ public final class WorkMeter: Sendable {
         if cairn_steps_take(Int64(steps)) < 0 { try look() }
     }
 
+    /// Counts steps of what cannot fail: the next ``count(_:)`` ends the run if they were too many.
+    @inline(__always)
+    static func charge(_ steps: Int) { _ = cairn_steps_take(Int64(steps)) }
+
     /// Counts the copying of bytes.
     @inline(__always)
     public static func count(bytes: Int) throws(QueryError) { try count(1 &+ bytes >> 6) }

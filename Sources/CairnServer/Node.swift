@@ -68,30 +68,36 @@ public final class Node: Service {
         }
         let heartbeat = TimeAmount.milliseconds(Int64(configuration.heartbeatMilliseconds))
         deputy.watch(loops, of: storage.identity, every: heartbeat, peers: peers)
-        let peerListener = try await bind("peer", configuration.address.peer) {
+        let peerListener = try await configuration.address.peer.listen(for: "peer") {
             try await PeerListener(
-                node: configuration.node, link: storage.identity.link, acquaintances: storage.acquaintances(),
+                node: configuration.node, link: storage.identity.link, acquaintances: storage.acquaintances,
                 inbox: NodeInbox(loops: loops, shared: shared, clusterNumber: storage.identity.link.number),
                 barrier: barrier, logger: shared.logger
             ).start(on: $0, group: eventLoops)
         }
-        let clientListener = try await bind("client", configuration.address.client) {
-            try await ClientListener(
-                loops: loops, connectionsMax: configuration.connectionsMax, connectionCount: shared.connectionCount,
-                logger: shared.logger
-            ).start(on: $0, group: eventLoops)
+        let clients = ClientListener(
+            loops: loops, connectionsMax: configuration.connectionsMax, connectionCount: shared.connectionCount,
+            logger: shared.logger)
+        var clientListeners: [any Channel] = []
+        for endpoint in configuration.clientEndpoints {
+            let key = configuration.listenAddresses.isEmpty ? "cluster.nodes" : "node.listen"
+            clientListeners.append(
+                try await endpoint.listen(for: "client", key: key) {
+                    try await clients.start(on: $0, group: eventLoops)
+                })
         }
-        shared.logger.info(
-            "node is up",
-            metadata: [
-                "node": "\(configuration.node.rawValue)", "client": "\(configuration.address.client)",
-                "data": "\(configuration.dataDirectory)",
-            ])
-        let admin = AdminEndpoint(node: self).application()
+        let admin = AdminEndpoint(node: self).application { [shared] in
+            shared.logger.info(
+                "node is up",
+                metadata: [
+                    "node": "\(configuration.node.rawValue)", "client": "\(configuration.address.client)",
+                    "data": "\(configuration.dataDirectory)",
+                ])
+        }
         // It ends by itself when the service group asks for a graceful shutdown.
-        try await admin.run()
+        try await configuration.address.http.listen(for: "HTTP") { _ in try await admin.run() }
         shared.logger.info("shutting down", metadata: ["node": "\(configuration.node.rawValue)"])
-        try? await clientListener.close()
+        for listener in clientListeners { try? await listener.close() }
         shared.topology.beginShutdown()
         for loop in loops { await loop.endTopologyWaits() }
         await drain()
@@ -114,16 +120,6 @@ public final class Node: Service {
             for loop in loops where await !loop.drain() { isDrained = false }
             if isDrained { return }
             try? await Task.sleep(for: .milliseconds(50))
-        }
-    }
-
-    private func bind(
-        _ what: String, _ endpoint: SocketEndpoint, _ start: (SocketEndpoint) async throws -> any Channel
-    ) async throws -> any Channel {
-        do { return try await start(endpoint) } catch {
-            throw ConfigurationError(
-                key: "cluster.nodes", problem: "the \(what) address \(endpoint) cannot be listened on (\(error))",
-                fix: "stop what uses the port, or choose another")
         }
     }
 

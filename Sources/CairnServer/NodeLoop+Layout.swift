@@ -50,6 +50,8 @@ extension NodeLoop {
                     shared.logger.error("a replica stays out", metadata: ["reason": "\(error)"])
                 }
                 group.attach(host)
+                group.nodesShareRules = nodesShareRules
+                group.setExpirySleep(seconds: expirySleepSeconds)
                 groups[description.id] = group
                 groupsInOrder.append(group)
             }
@@ -124,6 +126,7 @@ extension NodeLoop {
                 // The meta group has no leader that could be found; the next second is another one.
             }
             await judgePeers(router)
+            await takeThreeReplicas(router)
             isWatchingLayout = false
         }
     }
@@ -144,11 +147,27 @@ extension NodeLoop {
     /// Who was heard of so recently is there.
     private static let freshNanoseconds: UInt64 = 3_000_000_000
 
+    /// Whether a node has answered a ping lately.
+    func answers(_ node: NodeID) -> Bool {
+        node == shared.configuration.node
+            || peers?.lastHeard(node).map { $0 + Self.freshNanoseconds > clock.nanoseconds } ?? false
+    }
+
+    /// One copy that is spread over three machines is lost sooner than on one.
+    private func takeThreeReplicas(_ router: Router) async {
+        guard groups[.meta]?.role.isLeader == true, shared.layout.awaitsThirdNode,
+            shared.layout.nodes.count(where: { $0.state == .active && answers($0.id) }) >= 3,
+            let layout = try? await router.changeLayout(.replicas(3), deadline: clock.nanoseconds + 5_000_000_000)
+        else { return }
+        adoptEverywhere(layout)
+        shared.logger.notice("a third node is there: the cluster keeps three copies of everything from now on")
+    }
+
     /// On the meta group's leader: has the replicas of a node that is silent for too long made anew elsewhere, and takes it
     /// back when it answers again.
     private func judgePeers(_ router: Router) async {
         let limit = UInt64(shared.configuration.rebuildAfterSeconds) * 1_000_000_000
-        guard let peers, groups[.meta]?.role.isLeader == true, limit > 0 else {
+        guard let peers, groups[.meta]?.role.isLeader == true else {
             leadsMetaSince = nil
             return
         }
@@ -163,13 +182,16 @@ extension NodeLoop {
             let heard = peers.lastHeard(node.id)
             let change: LayoutChange
             switch node.state {
-            case .active where max(heard ?? 0, since) + limit < now: change = .markLost(node.id)
-            case .lost where heard.map { $0 + Self.freshNanoseconds > now } ?? false: change = .activate(node.id)
+            case .active where limit > 0 && max(heard ?? 0, since) + limit < now: change = .markLost(node.id)
+            case .lost where answers(node.id): change = .activate(node.id)
             default: continue
             }
             do throws(QueryError) {
                 adoptEverywhere(try await router.changeLayout(change, deadline: now + 5_000_000_000))
-                shared.logger.warning("a node was judged", metadata: ["change": "\(change)"])
+                shared.logger.log(
+                    level: node.isAwaited ? .info : .warning,
+                    node.isAwaited ? "a node has joined" : "a node was judged",
+                    metadata: ["change": "\(change)"])
             } catch {
                 // Mostly: there is no node left to put its replicas on.
                 shared.logger.debug(

@@ -40,6 +40,11 @@ actor NodeLoop {
     private(set) var router: Router?
     var recentSessions = RecentSessions()
     var collectionUses = CollectionUses()
+    var traffic = Traffic()
+    /// `ttlMonitorSleepSecs`.
+    var expirySleepSeconds: Int
+    /// When to look next for indexes of other rules; never while one is being rebuilt.
+    var looksForOutdatedAt: UInt64 = 0
     /// How often it is asked for the plan of an operation that is only logged.
     var planQuestions = PlanQuestions(perSecond: 10)
     /// What the router may ask this node about itself.
@@ -91,6 +96,7 @@ actor NodeLoop {
         self.eventLoop = eventLoop
         self.index = index
         self.shared = shared
+        expirySleepSeconds = shared.configuration.expirySleepSeconds
         clock = LoopClock(eventLoop: eventLoop, turns: turns)
         tasks = EventLoopTaskExecutor(eventLoop)
         // Numbers of connections are unique within the node, and say which loop has them.
@@ -247,6 +253,7 @@ actor NodeLoop {
             }
         }
         spreadOutgrown()
+        rebuildOutdatedIndexes()
         if index == 0 {
             storage?.everySecond()
             freedMemory.everySecond(

@@ -1,6 +1,7 @@
 import CairnBSON
 import CairnDatabase
 import CairnFiles
+import CairnQuery
 import CairnRaft
 import CairnReplication
 import CairnSharding
@@ -26,6 +27,7 @@ final class NodeStorage: Sendable {
     private let fileSystem: any FileSystem
     /// Whose folder it is.
     let identity: NodeIdentity
+    let acquaintances: PeerAcquaintances
     /// Nil where data is in the clear.
     let dataKeys: DataKeyUpkeep?
     private let folders: ReplicaFolders
@@ -61,6 +63,7 @@ final class NodeStorage: Sendable {
     ) throws(FileError) {
         self.configuration = configuration
         self.identity = identity
+        acquaintances = PeerAcquaintances(identity, in: configuration.dataDirectory, fileSystem)
         self.fileSystem = fileSystem
         folders = ReplicaFolders(in: "\(configuration.dataDirectory)/groups", fileSystem)
         dataKeys = fileSystem.keyring.map {
@@ -96,7 +99,13 @@ final class NodeStorage: Sendable {
         let directory = configuration.dataDirectory
         try plain.createDirectory(directory)
         let lock = try lock(directory, on: plain)
-        let identity = try NodeIdentity(configuration).claim(directory, plain)
+        var founder = NodeIdentity(configuration)
+        // Until a peer says otherwise, a new cluster is of one build.
+        founder.sharedRules = Collation.rulesVersion
+        let identity = try founder.claim(directory, plain)
+        do { try plain.restrictToOwner(directory, with: NodeFolder.ownNames) } catch {
+            logger.warning("other users may be able to read the data folder", metadata: ["reason": "\(error)"])
+        }
         try ReplicaFolders(in: "\(directory)/groups", plain).removeUnfinished()
         let fileSystem = PosixFileSystem(keyring: try openKeyring(directory, for: configuration, on: plain))
         var logOptions = SharedLogOptions()
@@ -219,11 +228,6 @@ final class NodeStorage: Sendable {
 
     /// Deletes the files of a replica, which must be closed, and which the log has forgotten.
     func removeReplica(of group: GroupID) throws { try folders.remove(group) }
-
-    /// Which folders the peers came with.
-    func acquaintances() -> PeerAcquaintances {
-        PeerAcquaintances(identity, in: configuration.dataDirectory, fileSystem)
-    }
 
     // MARK: Layout
 

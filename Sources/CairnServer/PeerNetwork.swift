@@ -111,14 +111,19 @@ final class PeerNetwork: Sendable {
     /// When a peer last sent anything, by the monotonic clock; nil when it has not since this process began.
     func lastHeard(_ peer: NodeID) -> UInt64? { liveness.lastHeard(peer) }
 
+    /// The rules for indexes that a peer last named: empty for a build that names none, nil before it has answered.
+    func rules(of peer: NodeID) -> String? { liveness.rules.withLock { $0[peer] } }
+
     func stop() async {
         for connection in peers.withLock({ $0.values.flatMap(\.all) }) { await connection.close() }
     }
 }
 
-/// When each peer was last heard of.
+/// When each peer was last heard of, and which rules for indexes it named.
 final class PeerLiveness: Sendable {
     private let times = Mutex<[NodeID: UInt64]>([:])
+
+    let rules = Mutex<[NodeID: String]>([:])
 
     func heard(_ peer: NodeID) { times.withLock { $0[peer] = LoopClock.monotonicNanoseconds } }
 
@@ -132,6 +137,8 @@ struct NodeInbox: PeerInbox {
     let clusterNumber: UInt64
 
     func isMember(_ node: NodeID) -> Bool { shared.layout.node(node) != nil }
+
+    func wasRemoved(_ node: NodeID) -> Bool { shared.layout.hasRemoved(node) }
 
     func learnLayout(_ bytes: ArraySlice<UInt8>, from peer: NodeID) throws(LinkRefusal) {
         guard let document = try? Document(validating: bytes), let layout = ClusterLayout(document: document) else {

@@ -45,10 +45,12 @@ public final class RouterNode: Service {
                 ClusterGateway(layout: layout, eventLoop: $0.eventLoop) { reasonsToLook.yield() }
             }
         }
-        let listener = try await ClientListener(
-            loops: loops, connectionsMax: configuration.connectionsMax, connectionCount: shared.connectionCount,
-            logger: logger
-        ).start(on: endpoint, group: group)
+        let listener = try await endpoint.listen(for: "client", key: "--listen") {
+            try await ClientListener(
+                loops: loops, connectionsMax: configuration.connectionsMax, connectionCount: shared.connectionCount,
+                logger: logger
+            ).start(on: $0, group: group)
+        }
         logger.info("router is up", metadata: ["client": "\(endpoint)", "nodes": "\(layout.nodes.count)"])
         let following = Task {
             for await _ in looks {
@@ -61,8 +63,12 @@ public final class RouterNode: Service {
             reasonsToLook.yield()
         }
         try await gracefulShutdown()
-        clock.cancel()
+        // Whatever still uses an event loop has to end before the loop does.
+        let cancelled = group.next().makePromise(of: Void.self)
+        clock.cancel(promise: cancelled)
+        try await cancelled.futureResult.get()
         following.cancel()
+        await following.value
         shared.topology.beginShutdown()
         for loop in loops { await loop.endTopologyWaits() }
         try? await listener.close()

@@ -56,6 +56,11 @@ public struct OpMsg: Sendable {
     /// - Throws: ``WireError`` for anything that the protocol does not allow.
     /// - Complexity: O(bytes).
     public init(parsing message: ArraySlice<UInt8>) throws(WireError) {
+        try self.init(parsing: message, checksText: true)
+    }
+
+    /// - Parameter checksText: false lets names and strings pass that are not UTF-8.
+    package init(parsing message: ArraySlice<UInt8>, checksText: Bool) throws(WireError) {
         var reader = ByteReader(message.dropFirst(MessageHeader.byteCount))
         let bits = UInt32(bitPattern: try reader.int32())
         guard bits & Flags.required & ~Flags.known == 0 else { throw .unknownFlags(bits) }
@@ -73,7 +78,7 @@ public struct OpMsg: Sendable {
             switch try reader.byte() {
             case 0:
                 guard foundBody == nil else { throw .malformedSections("two bodies") }
-                foundBody = try Self.document(from: &reader)
+                foundBody = try Self.document(from: &reader, checksText)
             case 1:
                 let size = Int(try reader.int32())
                 guard size >= 4 else { throw .truncated }
@@ -84,7 +89,7 @@ public struct OpMsg: Sendable {
                     throw .malformedSections("two sequences named '\(name)'")
                 }
                 var documents: [Document] = []
-                while section.remaining > 0 { documents.append(try Self.document(from: &section)) }
+                while section.remaining > 0 { documents.append(try Self.document(from: &section, checksText)) }
                 sequences.append(Sequence(name: name, documents: documents))
             case let kind: throw .malformedSections("section kind \(kind)")
             }
@@ -96,12 +101,14 @@ public struct OpMsg: Sendable {
         body = foundBody
     }
 
-    private static func document(from reader: inout ByteReader) throws(WireError) -> Document {
+    private static func document(from reader: inout ByteReader, _ checksText: Bool) throws(WireError) -> Document {
         var peek = reader
         let length = Int(try peek.int32())
         guard length >= 5 else { throw .truncated }
         let bytes = try reader.bytes(length)
-        do { return try Document(validating: bytes) } catch { throw .document(error) }
+        do { return try checksText ? Document(validating: bytes) : Document(validatingStructure: bytes) } catch {
+            throw .document(error)
+        }
     }
 
     /// The bytes of the whole message.

@@ -4,9 +4,6 @@ import CairnClient
 import CairnRaft
 import CairnServer
 import CairnSharding
-import Foundation
-import NIOCore
-import NIOPosix
 
 /// `cairn node`: nodes join and leave while clients write.
 struct NodeCommand: AsyncParsableCommand {
@@ -16,27 +13,39 @@ struct NodeCommand: AsyncParsableCommand {
         discussion: """
             A node that joins:     cairn node add --data DIR --client HOST:PORT ADDRESS, then cairn serve --data DIR
             A node that leaves:    cairn node drain N ADDRESS, then cairn node remove N ADDRESS, then stop it
+            A disk that is new:    cairn node rejoin N --data DIR ADDRESS, then start the node as before
             A node that is gone:   its replicas are made anew elsewhere after cluster.rebuild-after-seconds, or at once by \
             cairn node drain N
 
             ADDRESS is any node of the cluster. Reads and writes go on meanwhile.
             """,
-        subcommands: [List.self, Add.self, Drain.self, Activate.self, Remove.self, Replace.self])
+        subcommands: [List.self, Add.self, Rejoin.self, Drain.self, Activate.self, Remove.self, Replace.self])
 
     /// `cairn node list`
     struct List: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(abstract: "Show the nodes and what they are to hold.")
+        static let configuration = CommandConfiguration(
+            abstract: "Show the nodes: what they are to hold, and what they do.")
         @OptionGroup var cluster: ClusterOption
 
         func run() async throws {
-            let layout = try await cluster.layout()
+            let earlier = try await cluster.status()
+            try await Task.sleep(for: .milliseconds(200))
+            let status = try await cluster.status()
+            let (layout, behind) = (status.layout, status.nodesCatchingUp(since: earlier))
             var table = Table(
-                ["node", "state", "client", "peer", "http", "replicas", "leads"], numbers: [0, 5, 6])
+                ["node", "state", "client", "peer", "http", "replicas", "leads", "holds", "now"], numbers: [0, 5, 6, 7])
             for node in layout.nodes {
+                let id = node.id.rawValue
+                let now =
+                    if status.silentNodes.contains(id) { node.isAwaited ? "never started" : "dead" } else {
+                        behind.contains(id) ? "catching up" : "up"
+                    }
                 table.add([
-                    "\(node.id.rawValue)", node.state.rawValue, node.clientAddress, node.peerAddress, node.httpAddress,
+                    "\(node.id.rawValue)", node.isAwaited ? "added" : node.state.rawValue,
+                    node.clientAddress, node.peerAddress, node.httpAddress,
                     "\(layout.groups.count { $0.voters.contains(node.id) })",
                     "\(layout.groups.count { $0.preferredLeader == node.id })",
+                    "\(status.groups.count { $0.voters.contains(id) })", now,
                 ])
             }
             print(table.text)
@@ -48,8 +57,8 @@ struct NodeCommand: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Take a new node into a running cluster, and make its data folder.",
             discussion: """
-                Run it on the new machine. The cluster gives the node a number and its share of the replicas, which move \
-                once the node runs: start it with 'cairn serve --data DIR'. It may be repeated.
+                Run it on the new machine. The cluster gives the node a number, and its share of the replicas \
+                once it runs: start it with 'cairn serve --data DIR'. It may be repeated.
                 """)
         @Option(help: ArgumentHelp("The new node's data folder.", valueName: "dir"))
         var data: String
@@ -72,22 +81,62 @@ struct NodeCommand: AsyncParsableCommand {
             guard try NodeFolder.mayJoin(with: data) else {
                 throw NodeCommandFailure("\(data) holds other data: name an empty folder, or one that is not there")
             }
+            let (before, owner) = (try await cluster.layout(), try NodeFolder.owner(of: data))
+            if owner == nil { try NodeFolder.checkUsable(data) }
             let reply = try await cluster.ask([
                 "cairnAddNode": 1, "client": .text(client),
-                "peer": .text(peer ?? "\(endpoint.host):\(endpoint.port + 100)"),
-                "http": .text(http ?? "\(endpoint.host):\(endpoint.port + 1000)"),
+                "peer": .text(peer ?? ConnectionString.address(host: endpoint.host, port: endpoint.port + 100)),
+                "http": .text(http ?? ConnectionString.address(host: endpoint.host, port: endpoint.port + 1000)),
             ])
-            guard let id = reply["node"]?.int64Exactly, let name = reply["cluster"]?.stringValue,
-                let layout = reply["layout"]?.asDocument.flatMap({ ClusterLayout(document: $0) }),
-                let life = reply["life"]?.asDocument.flatMap({ ClusterLife(document: $0) })
-            else { throw NodeCommandFailure("the cluster's answer cannot be read: \(reply)") }
-            do {
-                try NodeFolder.prepare(
-                    data, node: NodeID(rawValue: UInt64(id)), cluster: name, life: life, layout: layout)
-            } catch {
+            let welcome = try Welcome(reply)
+            let id = welcome.node.rawValue
+            if reply["hasRun"]?.asBool == true, owner == nil {
+                throw NodeCommandFailure(
+                    "that address is node \(id)'s; if it has lost its disk: cairn node rejoin \(id) --data \(data) \(cluster.address)"
+                )
+            }
+            do { try welcome.prepare(data) } catch {
+                if before.node(welcome.node) == nil {
+                    _ = try? await cluster.ask(["cairnRemoveNode": 1, "node": .int64(Int64(id))])
+                }
                 throw NodeCommandFailure("\(error)")
             }
-            print("node \(id) belongs to the cluster '\(name)'; start it: cairn serve --data \(data)")
+            print("node \(id) belongs to the cluster '\(welcome.cluster)'; start it: cairn serve --data \(data)")
+            if welcome.layout.awaitsThirdNode {
+                print("the cluster has one copy of everything; it makes three as soon as three nodes run")
+            }
+        }
+    }
+
+    /// `cairn node rejoin`
+    struct Rejoin: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Bring a node back that has lost its disk.",
+            discussion: """
+                Run it on the node's machine, then start the node as before. It keeps its addresses and gets a new \
+                number, because the old one stands for votes that it no longer remembers.
+                """)
+        @Argument(help: "The node's number.") var node: UInt32
+        @Option(help: ArgumentHelp("Its new data folder.", valueName: "dir"))
+        var data: String
+        @OptionGroup var cluster: ClusterOption
+
+        func run() async throws {
+            let owner = try NodeFolder.owner(of: data)
+            // A start on the empty disk, which the others have ended, leaves a folder under the old number.
+            guard try owner.map({ $0.rawValue == node }) ?? NodeFolder.mayJoin(with: data) else {
+                throw NodeCommandFailure("\(data) holds other data: name an empty folder, or one that is not there")
+            }
+            try NodeFolder.checkUsable(data)
+            let welcome = try Welcome(try await cluster.ask(["cairnRejoinNode": 1, "node": .int64(Int64(node))]))
+            do {
+                if let aside = try NodeFolder.setAside(in: data) { print("what the folder held is in \(aside)") }
+                try welcome.prepare(data)
+            } catch {
+                throw NodeCommandFailure(
+                    "\(error); repeat the command with an empty folder and the new number \(welcome.node.rawValue)")
+            }
+            print("node \(node) is node \(welcome.node.rawValue) now; start it as before, and the others fill it")
         }
     }
 
@@ -152,79 +201,22 @@ struct NodeCommand: AsyncParsableCommand {
     }
 }
 
-/// Which cluster a command is about.
-struct ClusterOption: ParsableArguments {
-    @Argument(help: ArgumentHelp("Any node of the cluster.", valueName: "address"))
-    var address = "127.0.0.1:27017"
+/// What the cluster tells a node that joins.
+private struct Welcome {
+    let node: NodeID
+    let cluster: String
+    let life: ClusterLife
+    let layout: ClusterLayout
 
-    /// The answer of the first node of the address that gives one.
-    func ask(_ command: Document) async throws -> Document {
-        let group = MultiThreadedEventLoopGroup.singleton
-        var full = DocumentBuilder()
-        full.append(elementsOf: command)
-        full.append("$db", "admin")
-        let reply: Document
-        do throws(ClientError) {
-            reply = try await ClusterDiscovery.ask(try ConnectionString(address), full.finish(), on: group.next())
-        } catch {
-            throw NodeCommandFailure("\(error)")
-        }
-        guard reply["ok"]?.isTruthy == true else {
-            throw NodeCommandFailure(reply["errmsg"]?.stringValue ?? "the node refused: \(reply)")
-        }
-        return reply
+    init(_ reply: Document) throws {
+        guard let id = reply["node"]?.int64Exactly, let name = reply["cluster"]?.stringValue,
+            let layout = reply["layout"]?.asDocument.flatMap({ ClusterLayout(document: $0) }),
+            let life = reply["life"]?.asDocument.flatMap({ ClusterLife(document: $0) })
+        else { throw NodeCommandFailure("the cluster's answer cannot be read: \(reply)") }
+        (node, cluster, self.life, self.layout) = (NodeID(rawValue: UInt64(clamping: id)), name, life, layout)
     }
 
-    func layout() async throws -> ClusterLayout {
-        guard let layout = ClusterLayout(document: try await ask(["cairnLayout": 1])) else {
-            throw NodeCommandFailure("what answered at \(address) is no Cairn node")
-        }
-        return layout
+    func prepare(_ directory: String) throws {
+        try NodeFolder.prepare(directory, node: node, cluster: cluster, life: life, layout: layout)
     }
-
-    /// Shows how many replicas the node still holds until there are none.
-    func waitUntilEmpty(_ node: Int, _ patience: PatienceOption) async throws {
-        let deadline = ContinuousClock.now + .seconds(patience.wait)
-        var total: Int?
-        var last: Int?
-        while true {
-            let left = try? await ask(["cairnNodeGroups": 1, "node": .int64(Int64(node))])["groups"]?.asArray?.count
-            if let left {
-                total = max(total ?? 0, left)
-                if left != last { report(node, moved: total! - left, of: total!) }
-                last = left
-                if left == 0 { return }
-            }
-            guard ContinuousClock.now < deadline else {
-                throw NodeCommandFailure(
-                    "node \(node) still holds \(last.map { "\($0)" } ?? "an unknown number of") replicas after "
-                        + "\(patience.wait) s; the move goes on, run the command again to watch it")
-            }
-            try await Task.sleep(for: .milliseconds(250))
-        }
-    }
-
-    private func report(_ node: Int, moved: Int, of total: Int) {
-        let text = "node \(node): \(moved) of \(total) replicas moved"
-        if isatty(STDERR_FILENO) == 1, total > 0 {
-            let filled = 30 * moved / total
-            let bar = String(repeating: "#", count: filled) + String(repeating: ".", count: 30 - filled)
-            FileHandle.standardError.write(Data("\r[\(bar)] \(text)\(moved == total ? "\n" : "")".utf8))
-        } else {
-            print(text)
-        }
-    }
-}
-
-/// Why a command about nodes was not carried out; the exit code is 1.
-struct NodeCommandFailure: Error, CustomStringConvertible {
-    let description: String
-
-    init(_ description: String) { self.description = description }
-}
-
-/// How long a command waits for what it started.
-struct PatienceOption: ParsableArguments {
-    @Option(help: ArgumentHelp("Give up watching after this long; the move goes on.", valueName: "seconds"))
-    var wait = 600
 }

@@ -55,7 +55,7 @@ struct Serve: AsyncParsableCommand {
     }
 
     static func logger(level name: String) throws -> Logger {
-        guard let level = Logger.Level(rawValue: name) else {
+        guard let level = Logger.Level(rawValue: name.lowercased()) else {
             throw ValidationError(
                 "log.level: '\(name)' is no level; write one of \(Logger.Level.allCases.map(\.rawValue).joined(separator: ", "))"
             )

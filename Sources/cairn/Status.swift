@@ -12,13 +12,16 @@ struct Status: AsyncParsableCommand {
     @Argument(help: ArgumentHelp("Any node of the cluster.", valueName: "address"))
     var address = "127.0.0.1:27017"
 
-    @Option(help: ArgumentHelp("Wait up to this long until every group has a leader.", valueName: "seconds"))
+    @Option(
+        help: ArgumentHelp(
+            "Wait up to this long until every group has a leader and no node lags.", valueName: "seconds"))
     var wait = 0
 
     func run() async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let deadline = ContinuousClock.now + .seconds(wait)
-        var lastCount: Int?
+        var lastLine: String?
+        var earlier: ClusterStatus?
         while true {
             let fetched: Result<ClusterStatus, ClientError>
             do throws(ClientError) {
@@ -30,14 +33,20 @@ struct Status: AsyncParsableCommand {
             switch fetched {
             case .success(let status):
                 let leaderless = status.leaderlessGroups.count
-                if leaderless == 0 || isLate {
+                let behind = wait > 0 ? status.nodesCatchingUp(since: earlier) : []
+                let isSettled = leaderless == 0 && behind.isEmpty
+                if isSettled || isLate {
                     print(status.text)
-                    throw ExitCode(leaderless == 0 && (wait > 0 || status.silentNodes.isEmpty) ? 0 : 1)
+                    if let warning = status.warningOfFewCopies(address: address) { print("\n\(warning)") }
+                    throw ExitCode(isSettled && (wait > 0 || status.silentNodes.isEmpty) ? 0 : 1)
                 }
-                if lastCount != leaderless {
-                    print("\(status.groupCount - leaderless) of \(status.groupCount) groups have a leader")
-                    lastCount = leaderless
-                }
+                let line =
+                    leaderless > 0
+                    ? "\(status.groupCount - leaderless) of \(status.groupCount) groups have a leader"
+                    : "catching up: node \(behind.map(String.init).joined(separator: ", "))"
+                if line != lastLine { print(line) }
+                lastLine = line
+                earlier = leaderless == 0 ? status : nil
             case .failure(let error):
                 if isLate {
                     print("cairn status: \(error)")

@@ -11,7 +11,7 @@ import Testing
         var index = IndexDescriptor.on(1, key, unique: unique)
         index.name = "c"
         index.options = ["collation": .document(try #require(try Collation.parse(loose)).document)]
-        return index
+        return index.underRules()
     }
 
     private func filled(_ indexes: [IndexDescriptor]) throws -> TestGroup {
@@ -22,6 +22,54 @@ import Testing
         }
         try group.insert(["_id": "n", "a": 5])
         return group
+    }
+
+    /// A group with the documents `{_id: 0, a: "a"}` and `{_id: 1, a: "Ａ"}` in a unique index of those rules.
+    private func outdated(rules: Value?) throws -> TestGroup {
+        var index = try Self.index(unique: true)
+        index.options = index.options.removing("$rules")
+        let group = try TestGroup()
+        try group.start([index])
+        #expect(try group.insert(["_id": 0, "a": "a"], ["_id": 1, "a": "Ａ"])["n"] == 2)
+        if let rules { try change(group) { $0.indexes[0].options.set("$rules", rules) } }
+        return group
+    }
+
+    private func change(_ group: TestGroup, _ step: (inout CollectionDescriptor) -> Void) throws {
+        step(&group.descriptor)
+        group.descriptor.epoch += 1
+        try group.install()
+    }
+
+    @Test(arguments: [Value?.none, "icu-1.0"])
+    func anIndexOfOtherRulesServesNothingWrongAtAnyStepOfItsRebuild(rules: Value?) throws {
+        let group = try outdated(rules: rules)
+        func check(refusal: Value, usesIndex: Bool = false) throws {
+            try group.reopen()
+            try group.lead(term: group.descriptor.epoch + 1)
+            #expect(try group.ids(["a": "A"], Self.with()) == [0, 1])
+            #expect(try group.ids(["a": "A"], Self.with(["hint": "c"])) == [0, 1])
+            #expect(try (group.plan(["a": "A"], Self.with()).index != nil) == usesIndex)
+            #expect(try group.insert(["_id": 2, "a": "á"])["writeErrors"]?.asArray?[0]?.asDocument?["code"] == refusal)
+            try group.validate()
+        }
+        try check(refusal: rules == nil ? 11000 : 117)
+        let outdated = try #require(group.database.outdatedIndexes.first).indexes
+        for _ in 0..<2 { try change(group) { $0.addSuccessors(of: outdated) } }
+        try check(refusal: rules == nil ? 11000 : 117)
+        try group.run(group.request(.buildIndex, ["index": 2]))
+        try change(group) { _ in }
+        try check(refusal: 11000)
+        try change(group) { $0.promote($0.indexes[1]) }
+        try check(refusal: 11000, usesIndex: true)
+        #expect(group.descriptor.indexes.count == 1 && group.database.outdatedIndexes.isEmpty)
+    }
+
+    @Test func anIndexThatALeaderWrotePastIsNotReadByThoseWhoHaveItsRules() throws {
+        let group = try outdated(rules: "icu-1.0")
+        try group.delete(["_id": 1])
+        try change(group) { $0.indexes[0] = $0.indexes[0].underRules() }
+        #expect(try group.plan(["a": "a"], Self.with()).index == nil && group.database.outdatedIndexes.count == 1)
     }
 
     private static func with(_ more: Document = [:]) -> Document {
@@ -102,10 +150,10 @@ import Testing
         let group = try TestGroup()
         try group.start()
         try group.insert(["_id": "a"], ["_id": "A"], ["_id": 1])
-        #expect(try group.plan(["_id": "a"]).stage == "IDHACK")
+        #expect(try group.plan(["_id": "a"]).stage == "EXPRESS_IXSCAN")
         #expect(try group.plan(["_id": "a"], Self.with()).stage == "COLLSCAN")
         #expect(Set(try group.ids(["_id": "a"], Self.with())) == ["a", "A"])
-        #expect(try group.plan(["_id": 1], Self.with()).stage == "IDHACK")
+        #expect(try group.plan(["_id": 1], Self.with()).stage == "EXPRESS_IXSCAN")
     }
 
     @Test func explainShowsTheIndexesCollation() throws {

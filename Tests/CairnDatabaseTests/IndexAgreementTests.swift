@@ -65,7 +65,7 @@ import Testing
         var index = IndexDescriptor.on(id, key)
         index.name = "i\(id)"
         index.options = options
-        return index
+        return index.underRules()
     }
 
     private static let loose: Document = ["locale": "en", "strength": 1]

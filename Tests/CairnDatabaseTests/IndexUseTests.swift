@@ -55,7 +55,7 @@ import Testing
         #expect(try group.plan(["$expr": ["$eq": ["$a", 3]]]).index == "a_1")
         #expect(
             try group.ids(["$expr": ["$and": [["$eq": [3, "$a"]], ["$gt": ["$_id", 5]]]]]).sorted() == [8, 13, 18])
-        #expect(try group.plan(["$expr": ["$eq": ["$_id", 3]]]).stage == group.plan(["_id": 3]).stage)
+        #expect(try group.plan(["$expr": ["$eq": ["$_id", 3]]]).stage == "IDHACK")
     }
 
     @Test func branchesBesideOtherConditionsAreFoundByIndexes() throws {

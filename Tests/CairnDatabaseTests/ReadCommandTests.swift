@@ -128,7 +128,7 @@ import Testing
         let group = try TestGroup()
         try group.start()
         for id in 0..<10 { try group.insert(["_id": Value(id)]) }
-        #expect(try group.plan(["_id": 3]).stage == "IDHACK")
+        #expect(try group.plan(["_id": 3]).stage == "EXPRESS_IXSCAN")
         #expect(try group.ids(["_id": ["$in": [3, 99, 5, 3.0]]], ["sort": ["_id": 1]]) == [3, 5])
         let statistics = try group.run(
             group.request(.explain, ["command": ["find": ["filter": ["_id": 3]]], "verbosity": "executionStats"])

@@ -32,15 +32,14 @@ import Testing
         #expect(try group.find([:]).count == 2, "an ordered insert stops at its first error")
     }
 
-    @Test func anIDThatIsTooLargeForAnIndexIsRefused() throws {
+    @Test func anIndexEntryOfFourLongValuesIsRefused() throws {
         let group = try TestGroup()
-        try group.start()
-        let id = Value(String(repeating: "a", count: 2 << 20))
-        let inserted = try group.insert(["_id": id])
-        #expect(inserted["writeErrors"]?.asArray?[0]?.asDocument?["code"] == 17280)
-        let body = try group.update(["_id": id], ["$set": ["a": 1]], ["upsert": true])
+        try group.start([.on(1, ["a": 1, "b": 1, "c": 1])])
+        let long = Value(String(repeating: "a", count: 2 << 20))
+        #expect(try group.insert(["_id": long, "a": long, "b": long])["n"] == 1)
+        let body = try group.update(["_id": long], ["$set": ["c": long]])
         #expect(body["writeErrors"]?.asArray?[0]?.asDocument?["code"] == 17280)
-        #expect(try group.find(["_id": id]).isEmpty)
+        #expect(try group.find(["c": long]).isEmpty)
     }
 
     @Test func unorderedInsertGoesOnAfterErrors() throws {

@@ -4,6 +4,17 @@ import Testing
 
 @testable import CairnQuery
 
+extension Collation {
+    init(strength: Int = 3, caseLevel: Bool = false, numericOrdering: Bool = false) {
+        let options: Document = [
+            "locale": "en", "strength": Value(strength), "caseLevel": .bool(caseLevel),
+            "numericOrdering": .bool(numericOrdering),
+        ]
+        guard let parsed = try? Collation.parse(options) else { preconditionFailure("no collation: \(options)") }
+        self = parsed
+    }
+}
+
 @Suite struct CollationTests {
     private func order(_ left: String, _ right: String, _ collation: Collation) -> Int {
         collation.compare(.string(BSONString(left)), .string(BSONString(right)))
@@ -24,6 +35,27 @@ import Testing
         let collation = Collation(strength: strength)
         #expect(order(left, right, collation).signum() == expected, "\(left) and \(right) at strength \(strength)")
         #expect(order(right, left, collation).signum() == -expected, "\(right) and \(left) at strength \(strength)")
+    }
+
+    @Test(arguments: [
+        ("'sv'", "o z ä ö"), ("'es'", "na nz ña o"), ("'pl'", "lz ła m"), ("'tr'", "hz ız ia"), ("'cs'", "d h ch i"),
+        ("'ru'", "я a"), ("'zh'", "啊 一 中"), ("'ja'", "あ か 亜 愛"), ("'de@collation=phonebook'", "ad ä af"),
+        ("'da'", "A a z aa"), ("'da', 'strength': 2", "z aa"), ("'sv@collation=standard'", "wa vb"),
+        ("'en', 'caseFirst': 'upper'", "A a"), ("'en', 'alternate': 'shifted'", "aa a-b ac"),
+        ("'en', 'alternate': 'shifted', 'maxVariable': 'space'", "a-b aa"), ("'fr_CA'", "côte coté"),
+        ("'en', 'backwards': true", "côte coté"), ("'en', 'alternate': 'shifted', 'strength': 4", "a-b ab"),
+        ("'en', 'strength': 5", "a a\u{200D}"), ("'en', 'strength': 2", "Malmo Malmø"),
+    ])
+    func localesAndOptionsSortAsICUDoes(options: String, words: String) throws {
+        let collation = try #require(try Collation.parse(json("{'locale': \(options)}")))
+        let sorted = words.split(separator: " ").map(String.init)
+        #expect(zip(sorted, sorted.dropFirst()).allSatisfy { order($0, $1, collation) < 0 })
+        #expect(try Collation.parse(collation.document) == collation)
+    }
+
+    @Test(arguments: [("あ", "ア"), ("Ａ", "a"), ("ﬁ", "fi")])
+    func kanaWidthsAndLigaturesAreEqualAtStrength2(left: String, right: String) {
+        #expect(order(left, right, Collation(strength: 2)) == 0)
     }
 
     @Test func caseLevelComparesCaseWithoutAccents() {
@@ -206,11 +238,11 @@ import Testing
         #expect(collation.document["strength"] == 2)
         #expect(try Collation.parse(collation.document) == collation, "what is shown can be given again")
         let wrong: [(Document, Int32)] = [
-            (["strength": 2], 40414), (["locale": 5], 14), (["locale": "sv"], 115),
-            (["locale": "en", "strength": 4], 115),
-            (["locale": "en", "strength": 9], 2), (["locale": "en", "backwards": true], 115),
-            (["locale": "en", "caseFirst": "upper"], 115), (["locale": "en", "caseFirst": "middle"], 2),
-            (["locale": "en", "alternate": "shifted"], 115), (["locale": "en", "frobs": 1], 40415),
+            (["strength": 2], 40414), (["locale": 5], 14), (["locale": "xx"], 2),
+            (["locale": "de@collation=none"], 2),
+            (["locale": "en", "strength": 9], 2), (["locale": "en", "backwards": true, "strength": 1], 2),
+            (["locale": "en", "caseFirst": "upper", "strength": 2], 2), (["locale": "en", "caseFirst": "middle"], 2),
+            (["locale": "en", "alternate": "lifted"], 2), (["locale": "en", "frobs": 1], 40415),
             (["locale": "en", "caseLevel": 1], 14), (["locale": "simple", "strength": 2], 2),
         ]
         for (document, code) in wrong {

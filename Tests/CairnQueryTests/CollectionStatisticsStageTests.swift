@@ -20,7 +20,7 @@ import Testing
 
     @Test(arguments: [
         ("1", 5_447_000), ("{'x': {}}", 40415), ("{'count': 1}", 14), ("{'storageStats': {'scale': 0}}", 2),
-        ("{'latencyStats': {}}", 238),
+        ("{'queryExecStats': {}}", 238),
     ])
     func mistakesHaveMongoDBsCodes(stage: String, expected: Int32) {
         #expect(

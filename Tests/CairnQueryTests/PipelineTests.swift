@@ -64,7 +64,7 @@ import Testing
             ]
         ),
         (["{'$count': 'n'}"], ["{'n': 5}"]), (["{'$match': {'x': 1}}", "{'$count': 'n'}"], []),
-        (["{'$sortByCount': '$k'}", "{'$limit': 1}"], ["{'_id': 'a', 'count': 2}"]),
+        (["{'$sortByCount': '$k'}", "{'$limit': 2}"], ["{'_id': null, 'count': 2}", "{'_id': 'a', 'count': 2}"]),
         (
             ["{'$match': {'_id': 1}}", "{'$addFields': {'n.m': {'$size': '$t'}, 'v': '$$REMOVE'}}"],
             ["{'_id': 1, 'k': 'a', 't': ['x', 'y'], 'n': {'m': 2}}"]

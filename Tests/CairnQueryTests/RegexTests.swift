@@ -1,6 +1,8 @@
 import CairnBSON
-import CairnQuery
+import CairnTestSupport
 import Testing
+
+@testable import CairnQuery
 
 @Suite struct RegexTests {
     private func matches(_ pattern: String, _ text: String, _ options: String = "") throws -> Bool {
@@ -26,6 +28,70 @@ import Testing
     ])
     func means(pattern: String, text: String, options: String, outcome: Bool) throws {
         #expect(try matches(pattern, text, options) == outcome, "/\(pattern)/\(options) on \(text)")
+    }
+
+    @Test(arguments: [
+        ("ΔΡΌΜΟΣ", "δρόμος", "i", true), ("(*UCP)^\\w$", "é", "", true), ("^\\w$", "é", "", false),
+        ("(*CRLF)a$", "a\r\nb", "m", true), ("^$", "a\n", "m", false),
+        ("^\\h\\v\\R$", "\u{A0}\u{2028}\u{85}", "", true),
+        ("\\p{L&}", "a", "", true), ("(a)\\g1", "aa", "", true), ("a\\Kb", "ab", "", true),
+        ("^\\X$", "e\u{301}", "", true),
+        ("^(?|(a)|(b))\\1", "bb", "", true), ("\\p{Thai}", "ก", "", true),
+    ])
+    func meansWhatItDoesToPCRE2(pattern: String, text: String, options: String, outcome: Bool) throws {
+        #expect(try matches(pattern, text, options) == outcome)
+    }
+
+    @Test func longTextsAndLongPatternsAreTaken() throws {
+        let long = String(repeating: "ab", count: 200_000)
+        #expect(try matches("^.{1200,}$", long) && matches("^(a|b)*$", long) && !matches("^.{1200,}$", "short"))
+        let words = "(*UCP)" + (0..<2_500).map { "w\($0)x" }.joined(separator: "|")
+        #expect(try matches(words, "a w2499x") && !matches(words, "a w2500x"))
+    }
+
+    @Test(arguments: ["(a+)+$", "a*[bc]", "a{60000}[bc]", "(a*)\\1[bc]", "(?=.*\\d)a"])
+    func aSearchEndsWithItsQuery(pattern: String) throws {
+        let program = try RegexProgram(pattern: pattern, options: "")
+        let text = Array((String(repeating: "a", count: 1 << 20) + "!").utf8)[...]
+        let meter = WorkMeter(steps: 25_000)
+        #expect(throws: QueryError.self) { try meter.run { try program.matches(text) } }
+        #expect(meter.end == .steps)
+    }
+
+    @Test func aSearchTakesItsMemoryFromItsQuery() throws {
+        let meter = WorkMeter(memory: MemoryAccount(bytesMax: 1 << 20))
+        #expect(throws: QueryError.self) {
+            try meter.run { try matches("^(a|b)*$", String(repeating: "ab", count: 200_000)) }
+        }
+    }
+
+    @Test(arguments: [
+        ("^abc", "abc"), ("^abc?", "ab"), ("\\Aa\\.b+", "a.b"), ("^\\Qa|b\\E.", "a|b"), ("^a(b|c)", "a"), ("^a|b", ""),
+        ("^aé*", "a"),
+    ])
+    func anIndexServesThePrefix(pattern: String, prefix: String) throws {
+        #expect(try RegexProgram(pattern: pattern, options: "").literalPrefix == Array(prefix.utf8))
+    }
+
+    @Test func whatIsReadOfAPatternAgreesWithPCRE2() throws {
+        var random = SeededGenerator(seed: 25)
+        func text(of pieces: [String]) -> String {
+            (0..<Int.random(in: 0...5, using: &random)).compactMap { _ in pieces.randomElement(using: &random) }
+                .joined()
+        }
+        let pieces = #"a a b 1 é . * + ? {0} | ( ) [(] \Q \E \. \| (?#() (?i) # ^ $ \A"#.split(separator: " ").map(
+            String.init)
+        for round in 0..<20_000 {
+            let (pattern, options) = (
+                (round % 3 == 0 ? "" : "^") + text(of: pieces + [" "]), ["", "", "i", "m", "x"][round % 5]
+            )
+            guard let program = try? RegexProgram(pattern: pattern, options: options) else { continue }
+            for _ in 0..<8 {
+                let subject = Array(text(of: ["a", "A", "b", "1", "é", ".", "\n"]).utf8)[...]
+                let agrees = try program.matches(subject) == (program.firstMatch(in: subject, from: 0) != nil)
+                try #require(agrees, "/\(pattern)/\(options) on \(subject)")
+            }
+        }
     }
 
     @Test func groupsAreReported() throws {

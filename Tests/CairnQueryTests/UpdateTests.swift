@@ -197,7 +197,7 @@ import Testing
     }
 
     @Test func depthAndSizeAreBounded() throws {
-        let path = Array(repeating: "a", count: 199).joined(separator: ".")
+        let path = Array(repeating: "a", count: 180).joined(separator: ".")
         _ = try Update(parsing: .document(["$set": .document(Document().appending(path, 1))])).apply(to: [:])
         var deep: Value = 1
         for _ in 0..<150 { deep = ["a": deep] }

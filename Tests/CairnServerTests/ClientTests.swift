@@ -62,6 +62,20 @@ private struct Stone: Codable, Equatable, Sendable {
 }
 
 @Suite(.serialized) struct ClientTests {
+    @Test func commandsThatANodeAnswersItselfWorkToo() async throws {
+        try await withNode { address in
+            let client = try await CairnClient.connect(to: address)
+            let expected = [
+                "ping": "ok", "hello": "maxWireVersion", "buildInfo": "version", "listDatabases": "databases",
+            ]
+            for (command, field) in expected {
+                #expect(try await client.database("admin").run(Document().appending(command, 1)).contains(field))
+            }
+            await #expect(throws: ClientError.self) { try await client.database("admin").run(["nothing": 1]) }
+            await client.close()
+        }
+    }
+
     @Test func codableValuesComeBackAsTheyWere() async throws {
         try await withNode { address in
             let client = try await CairnClient.connect(to: address)

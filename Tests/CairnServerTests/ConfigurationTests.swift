@@ -14,8 +14,10 @@ import Testing
         let file = FileManager.default.temporaryDirectory.appendingPathComponent("cairn-\(UUID().uuidString).yaml")
         try text.write(to: file, atomically: true, encoding: .utf8)
         defer { try? FileManager.default.removeItem(at: file) }
+        var usual = ["node.data": "/nowhere"]
+        if !text.contains(" id:") { usual["node.id"] = "1" }
         return try await ConfigurationLoader.load(
-            file: file.path, flags: flags.merging(["node.data": "/nowhere"]) { own, _ in own })
+            file: file.path, flags: flags.merging(usual) { own, _ in own })
     }
 
     private let minimal = """
@@ -26,6 +28,28 @@ import Testing
             - "2 client=127.0.0.1:2001 peer=127.0.0.1:2002 http=127.0.0.1:2003"
             - "3 client=127.0.0.1:3001 peer=127.0.0.1:3002 http=127.0.0.1:3003"
         """
+
+    @Test func unitsAndCapitalsAreUnderstood() async throws {
+        let read = try await load(
+            minimal + """
+
+                  rebuild-after-seconds: 2min
+                storage: {cache-bytes: 256MiB, reserve-bytes: 1.5 GB}
+                raft: {heartbeat-ms: 100ms, quiet-after-ms: 5s}
+                log: {level: INFO}
+                node: {listen: ["::1", "[::1]:7", "localhost"]}
+                """)
+        #expect(read.cacheBytesMax == 256 << 20 && read.spaceReserveBytes == 1_500_000_000 && read.logLevel == "info")
+        #expect(
+            read.heartbeatMilliseconds == 100 && read.quietAfterMilliseconds == 5_000 && read.rebuildAfterSeconds == 120
+        )
+        #expect(read.clientEndpoints.map(\.description) == ["[::1]:1001", "[::1]:7", "localhost:1001"])
+    }
+
+    @Test(arguments: ["", "s", "5MiB", "1.2.3s", "500ms", "-1s", "1e400s", "99999999999999999999h"])
+    func whatIsNoWholeNumberOfSecondsIsRefused(text: String) {
+        #expect(Quantity.parse(text, for: "storage.ttl-sleep-seconds") == nil)
+    }
 
     @Test(arguments: ["local-3", "local-5"])
     func theShippedConfigurationsAreValid(name: String) async throws {

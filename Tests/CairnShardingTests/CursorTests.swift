@@ -36,7 +36,7 @@ struct CursorTests {
             #expect(cursor["firstBatch"]?.asArray?.count == count, "\(body)")
             #expect((cursor["id"] == 0) == (count == 20), "\(body)")
         }
-        let single = try await cluster.ok(["find": "a", "limit": -5])["cursor"]!.asDocument!
+        let single = try await cluster.ok(["find": "a", "limit": 5, "singleBatch": true])["cursor"]!.asDocument!
         #expect(single["firstBatch"]?.asArray?.count == 5 && single["id"] == 0)
     }
 

@@ -203,7 +203,7 @@ struct FaultTests {
                 "documents": .array(BSONArray(numbers(20).map { .document($0.replacing("_id", with: .null)) })),
             ],
             session: Self.session)
-        #expect(reply["errorLabels"]?.asArray?[0] == "RetryableWriteError")
+        #expect(reply["errorLabels"] == nil, "the router has done the retrying")
         // What does not concern the group goes on.
         let id = (0..<100).first { Self.group(of: .int32(Int32($0)), groups: 6) != 4 }!
         #expect(try await cluster.all("a", filter: ["_id": .int32(Int32(id))]).count == 1)

@@ -34,6 +34,25 @@ struct LayoutTests {
         zip(from.groups, to.groups).reduce(0) { $0 + Set($1.1.voters).subtracting($1.0.voters).count }
     }
 
+    @Test func theNumberOfReplicasGoesUpAndDownAndIsKept() throws {
+        var current = try (2...5).reduce(layout(nodes: 1, replicas: 1)) { try $0.applying(adding($1)) }
+        #expect(current.awaitsThirdNode && !layout(nodes: 3, replicas: 1).awaitsThirdNode)
+        for count in [3, 5, 3, 1] {
+            current = try #require(ClusterLayout(document: try current.applying(.replicas(count)).document))
+            #expect(
+                current.groups.allSatisfy { Set($0.voters).count == count && $0.voters.contains($0.preferredLeader) })
+            #expect(!current.awaitsThirdNode)
+        }
+        for count in [0, 2, 7] { #expect(throws: QueryError.self) { try current.applying(.replicas(count)) } }
+    }
+
+    @Test func aNodeWithANewDiskTakesItsOwnPlaceUnlessThatHadTheOnlyCopy() throws {
+        let renewed = try layout(nodes: 3).applying(.renew(NodeID(2)))
+        #expect(renewed.hasRemoved(NodeID(2)) && renewed.node(NodeID(4))?.peerAddress == "n2:27117")
+        #expect(replicas(renewed)[NodeID(4)] == 7)
+        #expect(throws: QueryError.self) { try layout(nodes: 3, replicas: 1).applying(.renew(NodeID(2))) }
+    }
+
     @Test func aNodeThatJoinsGetsItsShareAndNothingElseMoves() throws {
         let before = layout(nodes: 3)
         let after = try before.applying(adding(4))

@@ -47,7 +47,7 @@ struct ShardingTests {
         #expect(try Targeting.targets(for: ["x": 1], in: descriptor, nil).groups == [1, 2, 3])
         #expect(try Targeting.targets(for: ["_id": 1], in: descriptor, nil).groups.count == 1)
         #expect(try Targeting.targets(for: ["_id": ["$in": []]], in: descriptor, nil).groups.count == 1)
-        let loose = Collation(strength: 1)
+        let loose = try Collation.parse(["locale": "en", "strength": 1])
         #expect(try Targeting.id(in: ["_id": "a"], loose) == nil, "it means several")
         #expect(try Targeting.id(in: ["_id": 5], loose) == 5)
         #expect(try Targeting.targets(for: ["_id": "a"], in: descriptor, loose).groups == [1, 2, 3])

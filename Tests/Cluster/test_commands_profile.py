@@ -40,7 +40,8 @@ def test_level_2_writes_everything_down(node):
     assert (find["nreturned"], find["planSummary"], find["appName"]) == (2, "COLLSCAN", "profiled")
     assert {"ts", "millis", "client", "responseLength", "protocol", "allUsers", "user"} <= set(find)
     (update,) = entries(db, op="update")
-    assert (update["nMatched"], update["nModified"], update["planSummary"]) == (1, 1, "IDHACK")
+    assert (update["nMatched"], update["nModified"], update["planSummary"]) == (
+        1, 1, "EXPRESS_IXSCAN { _id: 1 },EXPRESS_UPDATE")
     assert update["command"]["q"] == {"_id": 1}
     (delete,) = entries(db, op="remove")
     assert delete["ndeleted"] == 1

@@ -60,7 +60,7 @@ def test_stages_of_a_query(stones):
         answer = explain(stones, {"find": "stones", **options}, "queryPlanner")
         return chain(groups(answer, "queryPlanner")[0]["winningPlan"])
 
-    assert stages(filter={"_id": 5}) == ["IDHACK"]
+    assert stages(filter={"_id": 5}) == ["EXPRESS_IXSCAN"]
     assert stages(filter={"t": 5}) == ["COLLSCAN"]
     assert stages(filter={"t": 5}, sort={"t": 1}, limit=3) == ["SORT", "COLLSCAN"]
     assert stages(filter={"b": 5}, projection={"t": 1}, limit=3) == ["LIMIT", "PROJECTION_SIMPLE", "FETCH", "IXSCAN"]

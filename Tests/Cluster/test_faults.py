@@ -18,6 +18,7 @@ class Load:
         self.acknowledged, self.failed = set(), {}
         self.lock, self.stopped = threading.Lock(), threading.Event()
         self.longest_pause, self.last = 0.0, time.monotonic()
+        self.longest_call = 0.0
         cluster.client().ledger[name].drop()
         self.threads = [threading.Thread(target=self.write, args=(number,)) for number in range(writers)]
 
@@ -27,6 +28,7 @@ class Load:
         while not self.stopped.is_set():
             key = f"{number}-{count}"
             count += 1
+            began = time.monotonic()
             try:
                 collection.insert_one({"_id": key, "text": "x" * 300})
             except PyMongoError as error:
@@ -36,6 +38,7 @@ class Load:
             with self.lock:
                 now = time.monotonic()
                 self.longest_pause = max(self.longest_pause, now - self.last)
+                self.longest_call = max(self.longest_call, now - began)
                 self.last = now
                 self.acknowledged.add(key)
         client.close()

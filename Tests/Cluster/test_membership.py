@@ -1,13 +1,19 @@
 """Nodes join, leave and are replaced while clients write."""
 
+import contextlib
+import http.client
 import os
+import pathlib
+import shutil
 import signal
+import socket
 import subprocess
 import tempfile
 import time
 
 import pytest
 from conftest import Cluster, raw_command
+from pymongo import MongoClient
 from test_faults import Load
 
 
@@ -149,3 +155,124 @@ def test_a_node_that_returns_hears_of_its_new_peer_though_the_cluster_has_no_lea
     cluster.run("start", 2)
     load.check(cluster.node(2))
     cluster.node(2).ledger.met.insert_one({"_id": "met"})
+
+
+def tool(cluster, *words):
+    return subprocess.run(
+        [cluster.environment["CAIRN_BINARY"], *map(str, words)], text=True, stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT, timeout=120, check=False)
+
+
+def settle(cluster, address):
+    done = tool(cluster, "status", "--wait", 60, address)
+    assert done.returncode == 0, done.stdout
+    return done.stdout
+
+
+def log_of(cluster, number):
+    return pathlib.Path(cluster.directory, f"node-{number}", "log").read_text()
+
+
+def test_a_single_node_that_is_joined_by_two_takes_three_copies_and_the_number_can_be_changed():
+    cluster, joined = Cluster(nodes=1), []
+    first = cluster.addresses[0]
+    try:
+        with Load(cluster.up(), "grown", writers=2) as load:
+            joined.append(Joined(cluster, 2))
+            assert "have one copy" in settle(cluster, joined[0].address)
+            assert "need 3 active nodes" in tool(cluster, "cluster", "replicas", 3, first).stdout
+            joined.append(Joined(cluster, 3))
+            wait_until(lambda: "warning" not in settle(cluster, first))
+            logs = [log_of(cluster, 1), *(pathlib.Path(node.log.name).read_text() for node in joined)]
+            assert "three copies" in "".join(logs)
+            assert "7 of 7 groups have one copy" in tool(cluster, "cluster", "replicas", 1, first).stdout
+            assert "cairn cluster replicas 3" in settle(cluster, first)
+            assert "7 of 7 groups have 3 copies" in tool(cluster, "cluster", "replicas", 3, first).stdout
+        assert load.failed == {}
+        cluster.run("kill", 1)
+        with MongoClient(joined[0].address) as client:
+            load.check(client)
+        cluster.run("start", 1)
+        load.check(cluster.node(1))
+    finally:
+        for node in joined:
+            node.end(signal.SIGKILL)
+        cluster.remove()
+
+
+@pytest.mark.parametrize("own_cluster", ["0"], indirect=True)
+def test_one_command_brings_a_node_back_with_an_empty_disk(own_cluster):
+    cluster, data = own_cluster, f"{own_cluster.directory}/node-2/data"
+    with Load(cluster, "disk", writers=2) as load:
+        load.wait(200)
+        assert "is running" in node_command(cluster, "rejoin", 2, "--data", f"{data}-other", check=False).stdout
+        cluster.run("kill", 2)
+        shutil.rmtree(data)
+        added = node_command(cluster, "add", "--data", data, "--client", cluster.addresses[1], check=False)
+        assert "cairn node rejoin 2" in added.stdout
+        cluster.run("start", 2, check=False)
+        wait_until(lambda: "cairn node rejoin 2" in log_of(cluster, 2) and "state=down" in cluster.run("status"))
+        assert "is node 4 now" in node_command(cluster, "rejoin", 2, "--data", data).stdout
+        cluster.run("start", 2)
+        settle(cluster, cluster.addresses[1])
+        wait_until(lambda: groups_on(cluster, 2) == [])
+        cluster.run("kill", 3)
+        load.wait(200)
+    load.check(cluster.node(2))
+
+
+def test_an_added_node_holds_nothing_until_it_runs_and_the_list_says_what_is(own_cluster, tmp_path):
+    cluster, address = own_cluster, f"127.0.0.1:{own_cluster.base + 3}"
+    (tmp_path / "file").touch()
+    assert node_command(cluster, "add", "--data", tmp_path / "file/data", "--client", address, check=False).returncode
+    assert node_state(cluster, 4) is None
+    node_command(cluster, "add", "--data", tmp_path / "data", "--client", address)
+    cluster.run("kill", 3)
+    cluster.wait_for_leaders(among=[1, 2])
+    rows = [line.split() for line in node_command(cluster, "list").stdout.splitlines()]
+    assert rows[-1][5:] == ["0", "0", "0", "never", "started"] and rows[-2][-2:] == ["7", "dead"]
+    node_command(cluster, "remove", 4)
+    for _ in range(2):
+        said = tool(cluster, "serve", "--data", tmp_path / "data").stdout
+        assert "node 4 was removed from the cluster" in said and "--node" not in said
+
+
+@pytest.mark.parametrize("way", ["readyz", "status --wait"])
+def test_a_node_is_not_ready_while_it_catches_up(own_cluster, way):
+    def answer():
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", own_cluster.base + 1002)) as connection:
+            connection.request("GET", "/readyz")
+            return connection.getresponse().status
+
+    own_cluster.run("stop", 3)
+    own_cluster.node(1).db.c.insert_many([{"bytes": os.urandom(10_000)} for _ in range(10_000)])
+    wanted = own_cluster.status(1)
+    own_cluster.run("start", 3)
+    if way == "readyz":
+        wait_until(lambda: answer() == 200)
+    else:
+        settle(own_cluster, own_cluster.addresses[2])
+    assert all(group["appliedIndex"] >= wanted[n]["commitIndex"] for n, group in own_cluster.status(3).items())
+
+
+def test_the_rolling_restart_of_the_readme_gives_no_error_and_no_wait_of_a_second(own_cluster):
+    cluster = own_cluster
+    with Load(cluster, "rolling", writers=4) as load:
+        load.wait(100)
+        load.longest_call = 0
+        for number in (1, 2, 3):
+            cluster.run("stop", number)
+            load.wait(1_000)
+            cluster.run("start", number)
+            settle(cluster, cluster.addresses[number - 1])
+    assert load.failed == {} and load.longest_call < 1
+    load.check(cluster.node(1))
+
+
+def test_a_wrong_address_is_answered_in_words_within_two_seconds(shared_cluster):
+    base = shared_cluster.base
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        for port in (base + 4, base + 100, base + 1000, silent.getsockname()[1]):
+            began = time.monotonic()
+            said = tool(shared_cluster, "node", "drain", 1, f"127.0.0.1:{port}").stdout
+            assert "name the client address" in said and time.monotonic() - began < 2, said

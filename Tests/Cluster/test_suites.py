@@ -30,9 +30,10 @@ MONGOMOCK = ["_mongomock", "_bulk_operations", "_gridfs"]
 class Suite:
     """The tests of one package, unpacked."""
 
-    def __init__(self, folder, package, own):
+    def __init__(self, folder, package, own, python=PYTHON):
+        self.python = python
         subprocess.run(
-            [PYTHON, "-m", "pip", "download", "-q", "--disable-pip-version-check", "--no-deps", "--no-binary", ":all:", "--no-build-isolation", package],
+            [python, "-m", "pip", "download", "-q", "--disable-pip-version-check", "--no-deps", "--no-binary", ":all:", "--no-build-isolation", package],
             cwd=folder, check=True, timeout=300)
         (archive,) = folder.glob("*.tar.gz")
         with tarfile.open(archive) as file:
@@ -43,14 +44,15 @@ class Suite:
         for name in own:
             shutil.rmtree(self.folder / name)
 
-    def run(self, file, environment):
-        """Runs one file of tests.
+    def run(self, file, environment, within=()):
+        """Runs one file of tests, as the arguments of the command `within`.
 
         Returns: test -> the message that it failed with, or None."""
         report = self.folder / "report.xml"
         report.unlink(missing_ok=True)
         done = subprocess.run(
-            [PYTHON, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--timeout", "120", "--tb=short", f"--junitxml={report}", file],
+            [*within, self.python, "-m", "pytest", "-q",
+             "-p", "no:cacheprovider", "--timeout", "120", "--tb=short", f"--junitxml={report}", file],
             cwd=self.folder, env={**os.environ, **environment}, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=900)
         assert report.exists(), done.stdout[-4000:]
         results = {}

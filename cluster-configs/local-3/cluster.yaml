@@ -12,6 +12,7 @@ cluster:
   # Raft groups that hold data. Fixed once the cluster has data.
   groups: 6
   # Copies of everything. A cluster goes on while a majority of them lives.
+  # This is the number that it begins with; `cairn cluster replicas` changes it later.
   replicas: 3
   # Seconds of a node's silence after which its replicas are made anew on other nodes, if there are enough; 0 leaves that to
   # `cairn node drain`.
@@ -21,6 +22,8 @@ cluster:
   spread-at-bytes: 536870912
 
 node:
+  # Where to listen for clients instead of the node's client address, which one of them has to cover: HOST or HOST:PORT.
+  # listen: ["127.0.0.1", "[::1]"]
   # Threads that serve clients and groups. One is best where nodes share the cores of a machine.
   event-loops: 1
   # Connections that clients may hold at once.

@@ -62,6 +62,9 @@ def questions(flights):
                 "_id": "$carrier", "count": {"$sum": 1}, "delay": {"$avg": "$dep_delay"}, "farthest": {"$max": "$distance"}}}]},
             "select doc->>'carrier', count(*), avg((doc->>'dep_delay')::int), max((doc->>'distance')::int) from flights group by 1;"),
         Question(
+            "a pattern over all flights", 1, {"count": "flights", "query": {"tailnum": {"$regex": "[0-9]{2}(UA|JB)$"}}},
+            "select count(*) from flights where doc->>'tailnum' ~ '[0-9]{2}(UA|JB)$';"),
+        Question(
             "a day's flights joined with airports, by destination", 1,
             {"aggregate": "flights", "cursor": {}, "pipeline": [
                 {"$match": {"month": 7, "day": {"$random": 28}}},

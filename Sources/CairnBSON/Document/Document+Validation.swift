@@ -18,6 +18,18 @@ extension Document {
         self.bytes = bytes
     }
 
+    /// Checks all but the UTF-8, for who wants to find out which part of a message has the bad text.
+    package init(validatingStructure bytes: ArraySlice<UInt8>) throws(BSONError) {
+        let error: BSONError? = unsafe bytes.withUnsafeBytes { buffer in
+            var validator = unsafe Validator(buffer, maxDepth: Self.depthMax)
+            validator.checksText = false
+            _ = validator.checkDocument(at: 0, limit: buffer.count, exact: true, depth: 1)
+            return validator.error
+        }
+        if let error { throw error }
+        self.bytes = bytes
+    }
+
     /// Takes a copy of the bytes of an array; see ``init(validating:maxDepth:)-(ArraySlice<UInt8>,_)``.
     public init(validating bytes: [UInt8], maxDepth: Int = Document.depthMax) throws(BSONError) {
         try self.init(validating: bytes[...], maxDepth: maxDepth)
@@ -49,6 +61,7 @@ extension Document {
 private struct Validator {
     private let base: UnsafeRawPointer?
     private let maxDepth: Int
+    var checksText = true
     private(set) var error: BSONError?
 
     init(_ buffer: UnsafeRawBufferPointer, maxDepth: Int) {
@@ -150,7 +163,7 @@ private struct Validator {
         guard end < limit else {
             return fail(.missingTerminator, at: start, "a name does not end within its document")
         }
-        if !allASCII, let bad = firstInvalidUTF8(from: start, to: end) {
+        if !allASCII, let bad = firstInvalidUTF8(from: start, to: end), checksText {
             return fail(.invalidUTF8, at: bad, "a name is not UTF-8")
         }
         return end + 1
@@ -166,7 +179,7 @@ private struct Validator {
         guard byte(end) == 0 else {
             return fail(.missingTerminator, at: end, "a string does not end in a zero byte")
         }
-        if let bad = firstInvalidUTF8(from: text, to: end) {
+        if let bad = firstInvalidUTF8(from: text, to: end), checksText {
             return fail(.invalidUTF8, at: bad, "a string is not UTF-8")
         }
         return end + 1

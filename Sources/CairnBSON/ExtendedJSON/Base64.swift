@@ -1,8 +1,8 @@
 /// RFC 4648, section 4.
-enum Base64 {
+package enum Base64 {
     private static let alphabet = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
 
-    static func encode(_ bytes: ArraySlice<UInt8>) -> String {
+    package static func encode(_ bytes: ArraySlice<UInt8>) -> String {
         var text: [UInt8] = []
         text.reserveCapacity((bytes.count + 2) / 3 * 4)
         var rest = bytes
@@ -21,7 +21,7 @@ enum Base64 {
     }
 
     /// The bytes; padding may be missing. Nil for anything that is not base64.
-    static func decode(_ text: BSONString) -> [UInt8]? {
+    package static func decode(_ text: BSONString) -> [UInt8]? {
         var digits = text.utf8
         for _ in 0..<2 where digits.last == UInt8(ascii: "=") { digits = digits.dropLast() }
         guard digits.count % 4 != 1 else { return nil }

@@ -28,7 +28,9 @@ public struct ConnectionString: Hashable, Sendable {
         let parts = rest.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
         parsed = []
         for part in parts[0].split(separator: ",") {
-            guard let host = Self.hostAndPort(part.contains(":") ? String(part) : "\(part):27017") else {
+            guard
+                let host = Self.hostAndPort(part.contains(":") && !part.hasSuffix("]") ? String(part) : "\(part):27017")
+            else {
                 throw ClientError(.badAddress, "'\(part)' is not HOST:PORT")
             }
             parsed.append(Host(host: host.host, port: host.port))
@@ -40,10 +42,17 @@ public struct ConnectionString: Hashable, Sendable {
         }
     }
 
-    static func hostAndPort(_ text: String) -> (host: String, port: Int)? {
+    package static func hostAndPort(_ text: String) -> (host: String, port: Int)? {
         guard let colon = text.lastIndex(of: ":"), colon > text.startIndex,
             let port = Int(text[text.index(after: colon)...]), (1...65535).contains(port)
         else { return nil }
-        return (String(text[..<colon]), port)
+        let host = text[..<colon]
+        guard host.hasPrefix("[") else { return (String(host), port) }
+        return host.hasSuffix("]") && host.count > 2 ? (String(host.dropFirst().dropLast()), port) : nil
+    }
+
+    /// What ``hostAndPort(_:)`` reads: an IPv6 address stands in brackets.
+    package static func address(host: String, port: Int) -> String {
+        host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
     }
 }

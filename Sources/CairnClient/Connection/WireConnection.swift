@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnWire
+import Glibc
 import NIOConcurrencyHelpers
 import NIOCore
 import NIOPosix
@@ -73,8 +74,8 @@ public actor WireConnection {
         host: String, port: Int, on eventLoop: any EventLoop, timeout: TimeAmount = .seconds(2),
         endsWhenSilent: Bool = false
     ) async throws(ConnectionError) -> WireConnection {
-        let connection = WireConnection(
-            eventLoop: eventLoop, address: "\(host):\(port)", endsWhenSilent: endsWhenSilent)
+        let address = ConnectionString.address(host: host, port: port)
+        let connection = WireConnection(eventLoop: eventLoop, address: address, endsWhenSilent: endsWhenSilent)
         do {
             let channel = try await ClientBootstrap(group: eventLoop)
                 .connectTimeout(timeout)
@@ -91,7 +92,17 @@ public actor WireConnection {
             await connection.opened(channel)
             return connection
         } catch {
-            throw .unreachable("\(host):\(port): \(error)")
+            throw .unreachable("\(address): \(reason(for: error))")
+        }
+    }
+
+    private static func reason(for error: any Error) -> String {
+        switch error {
+        case let failure as NIOConnectionError:
+            failure.connectionErrors.first.map { reason(for: $0.error) } ?? "the name does not resolve"
+        case let failure as IOError where failure.errnoCode == ECONNREFUSED: "nothing listens there"
+        case ChannelError.connectTimeout: "the machine does not answer"
+        default: "\(error)"
         }
     }
 

@@ -45,7 +45,8 @@ public enum ClusterDiscovery {
         var reasons: [String] = []
         for (host, port) in address.hosts {
             do throws(ConnectionError) {
-                let connection = try await WireConnection.connect(host: host, port: port, on: eventLoop)
+                let connection = try await WireConnection.connect(
+                    host: host, port: port, on: eventLoop, timeout: min(timeout ?? layoutWithin, layoutWithin))
                 let answer: Result<Document, ConnectionError>
                 do throws(ConnectionError) {
                     answer = .success(try await connection.call(command, timeout: timeout))

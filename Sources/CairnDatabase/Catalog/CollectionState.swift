@@ -18,6 +18,16 @@ final class IndexState: Sendable {
     /// The version at which the group had every document in the index. A reader at an older version must not use it.
     let readySince: Version
     let use: IndexUse
+    let rules: Rules
+    private let isSuccessor: Bool
+
+    /// How the rules that made the entries stand to this build; see ``IndexDescriptor/rules``.
+    enum Rules { case current, former, unknown }
+
+    /// Whether writes keep it up to date.
+    var isMaintained: Bool { rules != .unknown && !flags.contains(.abandoned) }
+    /// Whether its entries mean what a query takes them for.
+    var servesQueries: Bool { isMaintained && !isSuccessor && (rules == .current || collation == nil) }
 
     var id: IndexID { descriptor.id }
     /// Whether it is the order in which a clustered collection has its documents: entries are the documents themselves.
@@ -34,13 +44,24 @@ final class IndexState: Sendable {
         use: IndexUse? = nil
     ) throws {
         self.descriptor = descriptor
-        let collation = try descriptor.collation.flatMap { try Collation.parse($0) }
+        var collation = try descriptor.collation.flatMap { try Collation.parse($0) }
+        if descriptor.rules == descriptor.wantedRules() {
+            rules = .current
+        } else if descriptor.rules == nil, collation == nil || collation?.former != nil {
+            rules = .former
+            collation = collation?.former
+        } else {
+            rules = .unknown
+        }
+        isSuccessor = descriptor.predecessor != nil
         var context = QueryContext()
         context.collation = collation
-        extractor = try IndexKeyExtractor(
+        var extractor = try IndexKeyExtractor(
             pattern: descriptor.key, isSparse: descriptor.isSparse,
             partialFilter: try descriptor.partialFilter.map { try Filter(parsing: $0, context: context) },
             wildcardProjection: descriptor.wildcardProjection, collation: collation)
+        extractor.hasFormerSparseKeys = rules == .former
+        self.extractor = extractor
         paths = descriptor.key.map(\.name.string)
         routes = paths.map { $0.split(separator: ".").map { BSONString($0) } }
         prefix = KeySpace.prefix(collection, descriptor.id) + (descriptor.id == .records ? [0, 0] : [])
@@ -59,6 +80,8 @@ final class IndexState: Sendable {
         routes = index.routes
         prefix = index.prefix
         use = index.use
+        rules = index.rules
+        isSuccessor = index.isSuccessor
         self.flags = flags
         self.readySince = readySince ?? index.readySince
     }
@@ -81,6 +104,7 @@ final class CollectionState: Sendable {
     let idUse: IndexUse
     /// Begins anew with each descriptor.
     let planCache: PlanCache
+    let indexKeys: [Document]
 
     var id: CollectionID { descriptor.id }
     var epoch: UInt64 { descriptor.epoch }
@@ -96,9 +120,10 @@ final class CollectionState: Sendable {
         owned = descriptor.slots(ownedBy: group)
         idUse = previous?.idUse ?? IndexUse()
         collation = try descriptor.options["collation"]?.asDocument.flatMap { try Collation.parse($0) }
-        validation = try DocumentValidation(options: descriptor.options, collation: collation)
+        validation = DocumentValidation(options: descriptor.options, collation: collation)
         cappedLimits = descriptor.cappedLimits
         planCache = PlanCache()
+        indexKeys = descriptor.indexes.map(\.key)
         indexes = try descriptor.indexes.map { index in
             let flags = flags[index.id] ?? []
             var since = version
@@ -123,6 +148,7 @@ final class CollectionState: Sendable {
         cappedLimits = collection.cappedLimits
         idUse = collection.idUse
         planCache = collection.planCache
+        indexKeys = collection.indexKeys
         self.indexes = indexes
         self.owned = owned ?? collection.owned
     }

@@ -7,8 +7,8 @@ struct IndexChanges {
     /// Entries that are new, or have another value than before.
     var written: [IndexEntry] = []
     var removed: [[UInt8]] = []
-    /// Indexes that have to be marked, because the document gives them several entries for the first time.
-    var newlyMultikey: [IndexID] = []
+    /// What indexes become with this change.
+    var newFlags: [(index: IndexID, flags: IndexFlags)] = []
 }
 
 extension Evaluator {
@@ -27,12 +27,17 @@ extension Evaluator {
         let bytesMax = options.indexEntryBytesMax
         for index in collection.indexes {
             if let touched, !index.extractor.mayChange(with: touched) { continue }
+            guard index.isMaintained else {
+                if new != nil { try requireUniqueness(of: index, in: collection) }
+                if !index.flags.contains(.abandoned) { changes.newFlags.append((index.id, .abandoned)) }
+                continue
+            }
             let first = changes.written.count
             let before = try old.map { try index.entries(of: $0, record: record, bytesMax: bytesMax).entries } ?? []
             if let new {
                 let isMultikey = try index.appendEntries(
                     of: new, record: record, bytesMax: bytesMax, to: &changes.written)
-                if isMultikey, !index.isMultikey { changes.newlyMultikey.append(index.id) }
+                if isMultikey, !index.isMultikey { changes.newFlags.append((index.id, .multikey)) }
             }
             if !before.isEmpty { keepDifference(from: before, since: first, in: &changes) }
             guard index.descriptor.isUnique, let new else { continue }
@@ -41,6 +46,19 @@ extension Evaluator {
             }
         }
         return changes
+    }
+
+    /// - Throws: code 117 when an index that is not maintained is unique, until its successor can see to that.
+    private func requireUniqueness(of index: IndexState, in collection: CollectionState) throws(QueryError) {
+        guard index.descriptor.isUnique, index.descriptor.predecessor == nil,
+            !collection.indexes.contains(where: {
+                $0.descriptor.predecessor == index.id && $0.isReady && $0.isMaintained
+            })
+        else { return }
+        throw QueryError(
+            .conflictingOperationInProgress,
+            "the unique index \(index.descriptor.name) was made by other collation rules and is rebuilt once all nodes "
+                + "run the same build: try again then")
     }
 
     /// Whether another document has an entry with the same fields.
@@ -82,8 +100,8 @@ extension Evaluator {
     func write(
         _ collection: CollectionState, record: [UInt8], document: Document?, _ changes: IndexChanges
     ) throws {
-        for id in changes.newlyMultikey {
-            let flags = catalog.flags(of: collection.id, id).union(.multikey)
+        for (id, new) in changes.newFlags {
+            let flags = catalog.flags(of: collection.id, id).union(new)
             try putSystem(.indexFlags(collection.id, id), [flags.rawValue])
         }
         if !options.defects.contains(.leaveOldIndexEntries) { for entry in changes.removed { delete(entry) } }

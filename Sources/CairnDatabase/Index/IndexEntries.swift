@@ -13,7 +13,8 @@ extension IndexState {
     /// - Parameters:
     ///   - document: the document; it has no entries when it is sparse or partial and the document is not meant.
     ///   - record: the key of the document's record.
-    /// - Returns: whether an array is the cause of them.
+    /// - Returns: whether the index is multikey with them: an array is their cause, or a value is so long that they
+    ///   do not give its order.
     /// - Throws: ``QueryError`` 171 for two arrays, 16766 for one under a hashed index, 17280 for an entry that is too long.
     func appendEntries(
         of document: Document, record: [UInt8], bytesMax: Int, to entries: inout [IndexEntry]
@@ -22,14 +23,15 @@ extension IndexState {
         case .none: return false
         case .plain(let fields):
             let key = try key(record: record, bytesMax: bytesMax) { key in
-                for (number, field) in fields.enumerated() { extractor.append(field.value, field: number, to: &key) }
+                for (number, field) in fields.enumerated() { append(field.value, field: number, to: &key) }
             }
-            let value = EntryValue.make(self, id: document["_id"] ?? .null, fields: fields)
+            let tells = key.count <= StoredValue.bytesMax
+            let value = tells ? EntryValue.make(self, id: document["_id"] ?? .null, fields: fields) : []
             entries.append(IndexEntry(key: key, value: value))
-            return false
+            return key.count - record.count > StoredValue.bytesMax
         case .spread(let extracted, let isMultikey):
             var keys = try extracted.map { fields in
-                try key(record: record, bytesMax: bytesMax) { extractor.append(fields, to: &$0) }
+                try key(record: record, bytesMax: bytesMax) { append(fields, to: &$0) }
             }
             keys.sort { ByteOrder.compare($0, $1[...]) < 0 }
             var last: [UInt8]?
@@ -37,7 +39,7 @@ extension IndexState {
                 entries.append(IndexEntry(key: key, value: []))
                 last = key
             }
-            return isMultikey
+            return isMultikey || keys.contains { $0.count > StoredValue.bytesMax }
         }
     }
 
@@ -48,6 +50,24 @@ extension IndexState {
         var entries: [IndexEntry] = []
         let isMultikey = try appendEntries(of: document, record: record, bytesMax: bytesMax, to: &entries)
         return (entries, isMultikey)
+    }
+
+    @inline(__always)
+    private func append(_ value: Value, field: Int, to key: inout [UInt8]) {
+        let start = key.count
+        extractor.append(value, field: field, to: &key)
+        StoredValue.shorten(&key, from: start)
+    }
+
+    /// Appends the values of a key as entries have them.
+    func append(_ values: [Value], to key: inout [UInt8]) {
+        for (field, value) in values.enumerated() { append(value, field: field, to: &key) }
+    }
+
+    func encode(_ values: [Value]) -> [UInt8] {
+        var key: [UInt8] = []
+        append(values, to: &key)
+        return key
     }
 
     private func key(record: [UInt8], bytesMax: Int, _ appendFields: (inout [UInt8]) -> Void) throws -> [UInt8] {
@@ -77,7 +97,7 @@ extension IndexState {
     func duplicate(_ entry: [UInt8], of document: Document, namespace: String) -> QueryError {
         // Of several keys the one that collided is shown.
         let keys = (try? extractor.keys(of: document)) ?? []
-        let collided = keys.first { entry[prefix.count...].starts(with: extractor.encode($0)) }
+        let collided = keys.first { entry[prefix.count...].starts(with: encode($0)) }
         return .duplicateKey(
             namespace: namespace, index: descriptor.name, pattern: descriptor.key,
             value: extractor.keyValueDocument(collided ?? keys.first ?? []))
@@ -90,7 +110,7 @@ extension QueryError {
         var text = ""
         for element in value {
             text += text.isEmpty ? "" : ", "
-            text += "\(element.name): \(element.value)"
+            text += "\(element.name): \(element.value.messageText)"
         }
         var details = DocumentBuilder()
         details.append("keyPattern", pattern)

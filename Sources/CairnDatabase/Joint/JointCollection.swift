@@ -48,5 +48,5 @@ struct JointCollection: Sendable {
 }
 
 extension IndexState {
-    fileprivate func isReady(at version: Version) -> Bool { isReady && readySince <= version }
+    fileprivate func isReady(at version: Version) -> Bool { isReady && isMaintained && readySince <= version }
 }

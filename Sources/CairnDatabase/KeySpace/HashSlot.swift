@@ -20,7 +20,7 @@ public enum HashSlot {
 
     /// The slot of a document whose shard key (`_id`) is `key`.
     public static func slot(of key: Value) -> UInt16 {
-        slot(ofEncodedKey: KeyEncoding.encode(key)[...])
+        slot(ofEncodedKey: StoredValue.encode(key)[...])
     }
 }
 

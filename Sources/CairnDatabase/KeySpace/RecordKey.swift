@@ -73,6 +73,7 @@ enum KeySpace {
         key.append(0)
         key.append(0)
         KeyEncoding.append(id, to: &key)
+        StoredValue.shorten(&key, from: recordIDOffset)
         let slot = HashSlot.slot(ofEncodedKey: key[recordIDOffset...])
         if isClustered { return slot }
         key[prefixBytes] = UInt8(truncatingIfNeeded: slot >> 8)
@@ -126,7 +127,7 @@ enum KeySpace {
     /// Slot and encoded `_id` at the end of an index entry.
     static func recordPart(ofEntry entry: ArraySlice<UInt8>, descending: [Bool]) -> ArraySlice<UInt8>? {
         guard entry.count > prefixBytes else { return nil }
-        guard let start = KeyEncoding.end(ofValuesIn: entry.dropFirst(prefixBytes), descending: descending),
+        guard let start = StoredValue.end(ofValuesIn: entry.dropFirst(prefixBytes), descending: descending),
             start <= entry.endIndex - 3
         else { return nil }
         return entry[start...]

@@ -95,4 +95,6 @@ struct IndexFlags: OptionSet, Hashable, Sendable {
     static let ready = IndexFlags(rawValue: 1)
     /// Some document has, or had, more than one entry.
     static let multikey = IndexFlags(rawValue: 2)
+    /// A leader that lacks the index's rules has written past it.
+    static let abandoned = IndexFlags(rawValue: 4)
 }

@@ -29,6 +29,8 @@ struct IndexBounds {
     var isExact = false
     /// Whether the filter lists values of the first field, but more than were to be enumerated.
     private(set) var leavesLongList = false
+    /// Whether a range ends at a value that is stored shortened (``StoredValue``), so that ranges may overlap.
+    private var isWidened = false
 
     /// More combinations of points than this are not enumerated: the field that would make them is left to the filter.
     static let rangesMax = 4_096
@@ -79,7 +81,7 @@ struct IndexBounds {
             guard bounds.isPoints else {
                 hasRange = true
                 ranges = prefixes.flatMap { prefix in
-                    bounds.intervals.compactMap { Self.range(prefix, $0, index.descending[field]) }
+                    bounds.intervals.compactMap { range(prefix, $0, index.descending[field]) }
                 }
                 break
             }
@@ -89,6 +91,7 @@ struct IndexBounds {
                     key.reserveCapacity(prefix.count + Self.usualValueBytes)
                     key += prefix
                     index.extractor.append(folded: interval.lower, field: field, to: &key)
+                    StoredValue.shorten(&key, from: prefix.count)
                     return key
                 }
             }
@@ -102,7 +105,19 @@ struct IndexBounds {
         if !hasRange, !isEmpty {
             ranges = prefixes.map { KeyRange(lower: $0, upper: ByteOrder.successor(ofPrefix: $0) ?? []) }
         }
+        sortRanges()
+    }
+
+    private mutating func sortRanges() {
         ranges.sort { ByteOrder.compare($0.lower, $1.lower[...]) < 0 }
+        guard isWidened else { return }
+        isExact = false
+        ranges = ranges.reduce(into: []) { joined, next in
+            guard let last = joined.last, next.lower.lexicographicallyPrecedes(last.upper) else {
+                return joined.append(next)
+            }
+            if last.upper.lexicographicallyPrecedes(next.upper) { joined[joined.count - 1].upper = next.upper }
+        }
     }
 
     /// Of the paths that the filter constrains, a wildcard index is scanned at the one that leaves least.
@@ -135,8 +150,8 @@ struct IndexBounds {
         fields = [[ValueInterval(point: name)], bounds.intervals]
         var prefix = index.prefix
         index.extractor.append(name, field: 0, to: &prefix)
-        ranges = bounds.intervals.compactMap { Self.range(prefix, $0, index.descending[1]) }
-        ranges.sort { ByteOrder.compare($0.lower, $1.lower[...]) < 0 }
+        ranges = bounds.intervals.compactMap { range(prefix, $0, index.descending[1]) }
+        sortRanges()
         let isPoints = bounds.isPoints || bounds.intervals.isEmpty
         pointFields = isPoints ? 1 : 0
         hasRange = !isPoints
@@ -150,7 +165,8 @@ struct IndexBounds {
         let below = ValueInterval(Value(path + "."), Value(path + "/"), includesUpper: false)
         paths = ["$_path", path]
         fields = [[ValueInterval(point: Value(path)), below], [.everything]]
-        ranges = fields[0].compactMap { Self.range(index.prefix, $0, false) }
+        let intervals = fields[0]
+        ranges = intervals.compactMap { range(index.prefix, $0, false) }
         pointFields = 0
         hasRange = true
         includesMissing = false
@@ -170,20 +186,27 @@ struct IndexBounds {
         }
     }
 
-    private static func range(_ prefix: [UInt8], _ interval: ValueInterval, _ isDescending: Bool) -> KeyRange? {
-        func key(_ value: Value, after: Bool) -> [UInt8] {
+    private mutating func range(_ prefix: [UInt8], _ interval: ValueInterval, _ isDescending: Bool) -> KeyRange? {
+        func key(_ value: Value, after: Bool, isEnd: Bool = false) -> [UInt8] {
             var key = prefix
             KeyEncoding.append(value, descending: isDescending, to: &key)
+            var after = after
+            if key.count - prefix.count > StoredValue.bytesMax {
+                // All values that begin so are in no order, and within the range.
+                key.removeSubrange((prefix.count + StoredValue.bytesMax)...)
+                after = isEnd
+                isWidened = true
+            }
             return after ? ByteOrder.successor(ofPrefix: key) ?? key : key
         }
         let range =
             isDescending
             ? KeyRange(
                 lower: key(interval.upper, after: !interval.includesUpper),
-                upper: key(interval.lower, after: interval.includesLower))
+                upper: key(interval.lower, after: interval.includesLower, isEnd: true))
             : KeyRange(
                 lower: key(interval.lower, after: !interval.includesLower),
-                upper: key(interval.upper, after: interval.includesUpper))
+                upper: key(interval.upper, after: interval.includesUpper, isEnd: true))
         return ByteOrder.compare(range.lower, range.upper[...]) < 0 ? range : nil
     }
 }

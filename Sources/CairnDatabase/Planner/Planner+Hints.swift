@@ -29,7 +29,7 @@ extension Planner {
             let bounds = IndexBounds(index, filter)
             return plan(index, bounds, sort, direction(index, bounds, sort))
         }
-        let hinted = collection.indexes.filter { index in
+        let hinted = collection.indexes.filter { !$0.descriptor.isInternal }.filter { index in
             switch hint {
             case .string(let name): name == index.descriptor.name
             case .document(let pattern): Value.document(pattern) == .document(index.descriptor.key)
@@ -41,6 +41,10 @@ extension Planner {
                 .badValue, "Hint matched multiple indexes, must hint by index name: \(hint)")
         }
         let index = hinted.first
+        // While it waits to be rebuilt, programs that name it go on.
+        if let index, !index.servesQueries, window == nil {
+            return Plan(access: .collection(descending: false), providesSort: sort == nil)
+        }
         guard let index, isUsable(index) else {
             throw QueryError(
                 .badValue,

@@ -192,7 +192,8 @@ struct Planner {
     }
 
     func isUsable(_ index: IndexState) -> Bool {
-        index.isReady && !index.descriptor.isHidden && (view.version.map { $0 >= index.readySince } ?? true)
+        index.isReady && index.servesQueries && !index.descriptor.isHidden
+            && (view.version.map { $0 >= index.readySince } ?? true)
     }
 
     /// Whether every document that matches is in the index.

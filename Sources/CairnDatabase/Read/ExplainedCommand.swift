@@ -126,6 +126,7 @@ struct ExplainedCommand {
             stages.add("RECORD_STORE_COUNT", counted: counted(counts))
             return stages.document
         }
+        if let express = expressStage(of: plan, counts) { return express }
         let isCount = if case .count = purpose { true } else { false }
         let covering = stream.needs.covering(by: plan)
         var keyUse: PlanStages.KeyUse?
@@ -164,6 +165,39 @@ struct ExplainedCommand {
                 let included = shown.map { path -> (String, Value) in (path, 1) }
                 stages.addProjection(Document(included + id), isCovered: true)
             }
+        }
+        return stages.document
+    }
+
+    /// The one stage by which MongoDB 8 shows a command that names a single document by one indexed value.
+    private func expressStage(of plan: Plan, _ counts: PlanStages.Counts?) -> Document? {
+        guard arguments.filter.count == 1, let only = arguments.filter.first, arguments.hint == nil,
+            KeySpace.isPlainID(only.value), arguments.sort?.isEmpty ?? true, arguments.skip == 0
+        else { return nil }
+        var index = (name: "_id_", key: ["_id": 1] as Document)
+        switch (plan.access, purpose) {
+        case (.records, _): break
+        case (.index(let used, _, _), .find)
+        where used.paths == [only.name.string] && (used.descriptor.isUnique || arguments.limit == 1)
+            && arguments.projection?.isEmpty ?? true:
+            index = (used.descriptor.name, used.descriptor.key)
+        default: return nil
+        }
+        let fields = [("keyPattern", Value(Value.document(index.key).messageText)), ("indexName", Value(index.name))]
+        let found = counts?.returned ?? 0
+        let examined = [
+            ("keysExamined", Value(counts?.keysExamined ?? 0)), ("docsExamined", Value(counts?.documentsExamined ?? 0)),
+        ]
+        var stages = PlanStages(counts: counts)
+        switch purpose {
+        case .find: stages.add("EXPRESS_IXSCAN", fields, returned: found, counted: examined)
+        case .delete: stages.add("EXPRESS_DELETE", fields, counted: examined + [("nWouldDelete", Value(found))])
+        case .update(let statement) where !statement.isUpsert:
+            let changed: [(String, Value)] = [
+                ("nMatched", Value(found)), ("nWouldModify", Value(counts?.modified ?? 0)), ("nWouldUpsert", 0),
+            ]
+            stages.add("EXPRESS_UPDATE", fields, counted: examined + changed)
+        default: return nil
         }
         return stages.document
     }

@@ -26,7 +26,7 @@ struct KeyWindow {
                 ErrorCode(51174), "The hint provided does not work with min or max: \(index.descriptor.name)")
         }
         var key = index.prefix
-        index.extractor.append(bound.map(\.value), to: &key)
+        index.append(bound.map(\.value), to: &key)
         return key
     }
 

@@ -167,7 +167,7 @@ final class MergedSources {
             places[number].order = values
             return true
         }
-        guard let end = KeyEncoding.end(ofValuesIn: values, descending: fields) else {
+        guard let end = StoredValue.end(ofValuesIn: values, descending: fields) else {
             throw DatabaseError(.corruption, "an index entry does not decode")
         }
         places[number].order = values[..<end]

@@ -146,7 +146,7 @@ extension Query {
     private func usage() -> GroupReply {
         let uses =
             [(collection.descriptor.idIndexName, true, collection.idUse)]
-            + collection.indexes.map { ($0.descriptor.name, $0.isReady, $0.use) }
+            + collection.indexes.filter { !$0.descriptor.isInternal }.map { ($0.descriptor.name, $0.isReady, $0.use) }
         let indexes = uses.map { name, isReady, use -> Value in
             let (count, since) = use.read(now: context.nowMilliseconds)
             return .document([
@@ -212,7 +212,7 @@ extension Query {
         var totalMissing: Int64 = 0
         var totalExtra: Int64 = 0
         var results: [Value] = []
-        for index in collection.indexes {
+        for index in collection.indexes where index.isMaintained && index.descriptor.predecessor == nil {
             let found = try compare(index, view)
             isValid = isValid && found.missing == 0 && found.extra == 0
             totalMissing += found.missing

@@ -187,7 +187,7 @@ final class QueryStream: DocumentStream {
             sort = nil
         } else {
             let order = try arguments.sort.map { try SortSpecification(parsing: $0, collation: context.collation) }
-            sort = order.flatMap { $0.isEmpty ? nil : $0 }
+            sort = order.flatMap { $0.isEmpty ? nil : $0.breakingTies(as: collection.indexKeys) }
         }
         projection = try arguments.projection.flatMap {
             $0.isEmpty ? nil : try Projection(parsing: $0, context: context)

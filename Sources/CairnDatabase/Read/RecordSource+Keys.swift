@@ -10,7 +10,7 @@ extension RecordSource {
         guard let index, !index.isClustered else { return key(of: document) }
         let keys = try index.extractor.keys(of: document)
         let found = keys.first { key in
-            ByteOrder.hasPrefix(entry[...], (index.prefix + index.extractor.encode(key))[...])
+            ByteOrder.hasPrefix(entry[...], (index.prefix + index.encode(key))[...])
         }
         return index.extractor.keyValueDocument(found ?? [])
     }

@@ -14,6 +14,11 @@ extension Evaluator {
             let index = collection.index(IndexID(number))
         else { throw QueryError(.indexNotFound, "no such index in \(collection.descriptor.namespace)") }
         if index.isReady { return GroupReply(body: ["done": true, "scanned": 0]) }
+        guard index.isMaintained else {
+            throw QueryError(.indexBuildAborted, "index \(index.descriptor.name) is of rules that this node lacks")
+        }
+        // Documents that earlier rules told apart stay; only new ones are refused.
+        let isChecked = index.descriptor.isUnique && !index.descriptor.isInternal
 
         let step = try IndexBuildStep(request, of: collection, in: view)
         var (records, next) = (step.records, step.next)
@@ -33,7 +38,7 @@ extension Evaluator {
                 of: record.document, record: record.key, bytesMax: options.indexEntryBytesMax)
             isMultikey = isMultikey || isSpread
             for entry in entries {
-                if index.descriptor.isUnique {
+                if isChecked {
                     let part = index.uniquePart(of: entry.key, record: record.key)
                     let first = fields.updateValue(position, forKey: part)
                     if try first.map({ $0 != position }) ?? isTaken(index, entry.key, record: record.key) {

@@ -17,7 +17,7 @@ struct Expiry {
         guard let number = request.body["index"]?.int64Exactly.flatMap({ UInt16(exactly: $0) }),
             case .date(let before)? = request.body["before"]
         else { throw QueryError(.failedToParse, "expireDocuments needs an index and a date") }
-        guard let index = collection.index(IndexID(number)), index.isReady,
+        guard let index = collection.index(IndexID(number)), index.isReady, index.isMaintained,
             index.descriptor.expireAfterSeconds != nil, index.paths.count == 1, index.extractor.wildcard == nil,
             index.extractor.hashedField == nil
         else { return nil }
@@ -72,7 +72,9 @@ extension GroupDatabase {
     public var expiringIndexes: [(collection: CollectionID, epoch: UInt64, index: IndexID, afterSeconds: Int64)] {
         catalog.collections.values.flatMap { collection in
             (collection.indexes + [collection.clusteredIndex].compactMap(\.self)).compactMap { index in
-                guard let seconds = index.descriptor.expireAfterSeconds, index.isReady, !collection.owned.isEmpty else {
+                guard let seconds = index.descriptor.expireAfterSeconds, index.isReady, index.isMaintained,
+                    !collection.owned.isEmpty
+                else {
                     return nil
                 }
                 return (collection.id, collection.epoch, index.id, seconds)

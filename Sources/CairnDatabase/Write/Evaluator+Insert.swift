@@ -78,10 +78,6 @@ extension Evaluator {
         validation: DocumentValidation?, isAbsent: Bool = false
     ) throws {
         guard document.byteCount <= options.documentBytesMax else { throw Self.tooLarge(document) }
-        // Entries of indexes have it in them, too.
-        guard key.count <= options.indexEntryBytesMax else {
-            throw QueryError(ErrorCode(17280), "an _id of \(key.count) bytes is too large for index _id_")
-        }
         let existing = isAbsent ? tip.lookup(key[...]) ?? nil : try view.get(key[...])
         if existing != nil {
             let id = document["_id"] ?? .null

@@ -71,10 +71,12 @@ struct UpdateStatement {
 extension Evaluator {
     /// - Parameter command: whose `let` has the values of variables, if it has any.
     func queryContext(_ context: EvaluationContext, of command: Document) -> QueryContext {
-        QueryContext(
+        var made = QueryContext(
             nowMilliseconds: Int64(clamping: context.nowMilliseconds),
             variables: command["let"]?.asDocument?.map { ($0.name.string, $0.value) } ?? [],
             randomSeed: clock.last.rawValue)
+        made.keepsEmptyTimestamps = command["bypassEmptyTsReplacement"]?.isTruthy ?? false
+        return made
     }
 
     func update(

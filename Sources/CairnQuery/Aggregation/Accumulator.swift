@@ -77,7 +77,7 @@ struct ExactSum {
         switch widest {
         case .decimal:
             var sum = decimal ?? .zero
-            if high != 0 || low != 0 || special != nil { sum += Decimal128(special ?? (high + low)) }
+            for part in special.map({ [$0] }) ?? [high, low] where part != 0 { sum += Decimal128(allDigitsOf: part) }
             return .decimal128(sum + wholeDecimal)
         case .double: return .double(double)
         case .int32, .int64:

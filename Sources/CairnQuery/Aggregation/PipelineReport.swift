@@ -4,8 +4,11 @@ import CairnBSON
 ///
 /// The query engine knows nothing of it: whoever runs the pipeline makes the documents.
 public enum PipelineReport: Sendable, Hashable {
-    /// `$collStats`: one document with the parts asked for.
-    case collectionStatistics(storageScale: Int64?, count: Bool)
+    /// What `latencyStats` asks for.
+    public enum Latency: Sendable { case totals, histograms }
+
+    /// `$collStats`: one document for each group, with the parts asked for.
+    case collectionStatistics(storageScale: Int64?, count: Bool, latency: Latency? = nil)
     /// `$indexStats`: one document for each index and each place that has it.
     case indexStatistics
     /// `$planCacheStats`: one document for each shape of queries whose plan is remembered, and each place that does.
@@ -41,17 +44,20 @@ extension StageParser {
                 ErrorCode(5_447_000), "$collStats must take a nested object but found: $collStats: \(value)")
         }
         var scale: Int64?
+        var latency: PipelineReport.Latency?
         for element in document {
             let name = element.name.string
             switch name {
-            case "storageStats", "count":
+            case "storageStats", "count", "latencyStats":
                 guard case .document(let options) = element.value else {
                     throw QueryError(
                         .typeMismatch,
                         "BSON field '$collStats.\(name)' is the wrong type '\(element.value.type.alias)', expected type 'object'"
                     )
                 }
-                for option in options where name == "count" || option.name != "scale" {
+                let known = ["storageStats": "scale", "latencyStats": "histograms"][name]
+                if name == "latencyStats" { latency = options["histograms"]?.isTruthy == true ? .histograms : .totals }
+                for option in options where option.name.string != known {
                     throw QueryError(
                         .unknownField, "BSON field '$collStats.\(name).\(option.name)' is an unknown field.")
                 }
@@ -62,12 +68,12 @@ extension StageParser {
                             .badValue, "BSON field '$collStats.storageStats.scale' value must be >= 1")
                     }
                 }
-            case "latencyStats", "queryExecStats":
+            case "queryExecStats":
                 throw QueryError(.notImplemented, "'\(name)' of $collStats is not supported")
             default: throw QueryError(.unknownField, "BSON field '$collStats.\(name)' is an unknown field.")
             }
         }
-        return .collectionStatistics(storageScale: scale, count: document.contains("count"))
+        return .collectionStatistics(storageScale: scale, count: document.contains("count"), latency: latency)
     }
 
     func indexStatistics(_ value: Value) throws(QueryError) -> PipelineReport {

@@ -6,8 +6,12 @@ extension StageParser {
         guard case .document(let document) = value else {
             throw QueryError(ErrorCode(15947), "a group's fields must be specified in an object")
         }
-        guard let id = document["_id"] else {
+        guard var id = document["_id"] else {
             throw QueryError(ErrorCode(15955), "a group specification must include an _id")
+        }
+        // One value that is missing is null, under a name as without. Of several, a missing one is left out.
+        if let only = id.asDocument?.first, id.asDocument?.count == 1, only.name.utf8.first != UInt8(ascii: "$") {
+            id = .document(Document().appending(only.name.string, ["$ifNull": [only.value, .null]]))
         }
         var scope = VariableScope(context)
         let idProgram = try ExpressionProgram(parsing: id, scope: &scope)

@@ -46,6 +46,7 @@ struct StageParser {
                 throw QueryError(ErrorCode(15976), "$sort stage must have at least one sort key")
             }
             let order = try SortSpecification(parsing: document, collation: parser.context.collation)
+                .breakingTies(as: parser.context.indexKeys)
             guard order.natural == nil else {
                 throw QueryError(.badValue, "$natural is not allowed in the $sort stage")
             }

@@ -2,90 +2,71 @@ import CairnBSON
 
 /// Rules by which strings are compared, as a command, a collection or an index asks for them.
 ///
-/// The rules are those of the root collation for `locale: "en"` and the other locales that add nothing to it:
-///
-/// - Strength 1 compares letters and digits alone, 2 their accents as well, 3 (the default) also the case, lower before
-///   upper. `caseLevel` puts the case behind the letters at strength 1 and behind the accents at strength 2.
-/// - `numericOrdering` compares runs of decimal digits as numbers.
-///
-/// What is compared are the keys of ``CollationKey``, which says how close they come to the Unicode Collation Algorithm. A
+/// The rules are ICU's, as in MongoDB (`Collator`), and what is compared are its sort keys. A
 /// value with strings in it is compared as the same value with keys in their place (``folded(_:)``), so equality, order,
 /// hashing and the encoding of index entries cannot disagree.
 public struct Collation: Hashable, Sendable {
-    /// The locale as it was given.
-    public let locale: String
-    /// 1 to 3.
-    public let strength: Int
-    public let caseLevel: Bool
-    public let numericOrdering: Bool
+    /// Names the rules of this build, as an index records them.
+    public static let rulesVersion = "icu-\(Collator.version)"
 
-    public init(locale: String = "en", strength: Int = 3, caseLevel: Bool = false, numericOrdering: Bool = false) {
-        precondition((1...3).contains(strength), "no such strength: \(strength)")
-        self.locale = locale
-        self.strength = strength
-        self.caseLevel = caseLevel
-        self.numericOrdering = numericOrdering
-    }
-
-    /// Locales whose rules are the root's.
-    static let rootLocales: Set<String> = [
-        "en", "en_US", "en_GB", "en_AU", "en_CA", "en_IE", "en_NZ", "en_ZA", "en_IN", "de", "de_DE", "de_CH", "fr",
-        "fr_FR", "it", "it_IT", "nl", "nl_NL", "pt", "pt_PT", "pt_BR", "ga", "id", "ms", "sw", "lb", "zu",
-    ]
+    private var options: Collator.Options { collator.rules }
+    private let collator: Collator
+    private var hasFormerKeys = false
 
     /// Reads a `collation` document.
     ///
     /// - Returns: nil for `{locale: "simple"}`, which compares bytes.
-    /// - Throws: code 2 for values that no collation has, 9 or 14 for what is none, 115 for what is not supported here.
+    /// - Throws: code 2 for values that no collation has, 14, 40414 or 40415 for what is none.
     public static func parse(_ document: Document) throws(QueryError) -> Collation? {
-        guard let given = document["locale"] else {
-            throw QueryError(ErrorCode(40414), "BSON field 'collation.locale' is missing but a required field")
-        }
-        guard let locale = given.stringValue else {
-            throw QueryError(
-                .typeMismatch,
-                "BSON field 'collation.locale' is the wrong type '\(given.type.alias)', expected type 'string'")
-        }
-        var strength = 3
-        var caseLevel = false
-        var numericOrdering = false
+        var options = Collator.Options(locale: "")
         for element in document {
-            let name = element.name.string
-            switch name {
-            case "locale", "version": continue
+            switch element.name {
+            case "version": continue
+            case "locale": options.locale = try text(element)
             case "strength":
                 guard let number = element.value.intExactly, (1...5).contains(number) else {
                     throw QueryError(
                         .badValue, "Enumeration value '\(element.value)' for field 'collation.strength' is not valid")
                 }
-                strength = number
-            case "caseLevel": caseLevel = try flag(element)
-            case "numericOrdering": numericOrdering = try flag(element)
-            case "backwards", "normalization":
-                // Canonically equal strings are equal here with and without `normalization`.
-                if try flag(element), name == "backwards" {
-                    throw unsupported("collation with backwards: true")
-                }
-            case "caseFirst": try check(element, known: ["off", "upper", "lower"], supported: "off")
-            case "alternate": try check(element, known: ["non-ignorable", "shifted"], supported: "non-ignorable")
-            case "maxVariable": try check(element, known: ["punct", "space"], supported: nil)
-            default:
-                throw QueryError(ErrorCode(40415), "BSON field 'collation.\(name)' is an unknown field.")
+                options.strength = number
+            case "caseLevel": options.caseLevel = try flag(element)
+            case "numericOrdering": options.numericOrdering = try flag(element)
+            case "backwards": options.backwards = try flag(element)
+            case "normalization": options.normalization = try flag(element)
+            case "caseFirst": options.caseFirst = try text(element, among: ["off", "upper", "lower"])
+            case "alternate": options.alternate = try text(element, among: ["non-ignorable", "shifted"])
+            case "maxVariable": options.maxVariable = try text(element, among: ["punct", "space"])
+            case let name: throw QueryError(ErrorCode(40415), "BSON field 'collation.\(name)' is an unknown field.")
             }
         }
-        if locale == "simple" {
-            guard document.count == 1 || document.allSatisfy({ $0.name == "locale" || $0.name == "version" }) else {
+        guard document.contains("locale") else {
+            throw QueryError(ErrorCode(40414), "BSON field 'collation.locale' is missing but a required field")
+        }
+        if options.locale == "simple" {
+            guard document.allSatisfy({ $0.name == "locale" || $0.name == "version" }) else {
                 throw QueryError(
                     .badValue, "If 'locale=simple' no other fields should be set in a collation: \(document)")
             }
             return nil
         }
-        guard rootLocales.contains(locale) else {
-            throw unsupported("a collation of locale '\(locale)', whose rules are not the root's,")
+        guard let collator = Collator.shared(options) else {
+            throw QueryError(.badValue, "Field 'locale' is invalid in: \(document)")
         }
-        guard strength <= 3 else { throw unsupported("collation with strength \(strength): only 1, 2 and 3 are") }
-        return Collation(
-            locale: locale, strength: strength, caseLevel: caseLevel, numericOrdering: numericOrdering)
+        if collator.rules.backwards == true, options.strength == 1 {
+            throw QueryError(.badValue, "'backwards' is invalid with 'strength' of 1 in: \(document)")
+        }
+        if options.caseFirst ?? "off" != "off", options.strength < 3, !options.caseLevel {
+            throw QueryError(
+                .badValue,
+                "'caseFirst' is invalid unless 'caseLevel' is on or 'strength' is greater than 2 in: \(document)")
+        }
+        return Collation(collator: collator)
+    }
+
+    /// The same with the keys of indexes that record no rules; nil where the builds that made those refused it.
+    public var former: Collation? {
+        guard FormerCollationKey.supports(options, of: collator.locale) else { return nil }
+        return Collation(collator: collator, hasFormerKeys: true)
     }
 
     private static func flag(_ element: Document.Element) throws(QueryError) -> Bool {
@@ -98,47 +79,39 @@ public struct Collation: Hashable, Sendable {
         return flag
     }
 
-    private static func check(
-        _ element: Document.Element, known: [String], supported: String?
-    ) throws(QueryError) {
+    private static func text(_ element: Document.Element, among known: [String]? = nil) throws(QueryError) -> String {
         guard let text = element.value.stringValue else {
             throw QueryError(
                 .typeMismatch,
                 "BSON field 'collation.\(element.name)' is the wrong type '\(element.value.type.alias)', expected type "
                     + "'string'")
         }
-        guard known.contains(text) else {
+        guard known?.contains(text) ?? true else {
             throw QueryError(
                 .badValue, "Enumeration value '\(text)' for field 'collation.\(element.name)' is not a valid value.")
         }
-        if let supported, text != supported { throw unsupported("collation with \(element.name): '\(text)'") }
-    }
-
-    private static func unsupported(_ what: String) -> QueryError {
-        QueryError(.commandNotSupported, "\(what) is not supported by this version of Cairn")
+        return text
     }
 
     /// With every option, as `listIndexes` and `listCollections` show it.
     public var document: Document {
         [
-            "locale": .string(BSONString(locale)), "caseLevel": .bool(caseLevel), "caseFirst": "off",
-            "strength": .int32(Int32(strength)), "numericOrdering": .bool(numericOrdering),
-            "alternate": "non-ignorable", "maxVariable": "punct", "normalization": false, "backwards": false,
+            "locale": .text(collator.locale), "caseLevel": .bool(options.caseLevel),
+            "caseFirst": .text(options.caseFirst ?? "off"), "strength": .int32(Int32(options.strength)),
+            "numericOrdering": .bool(options.numericOrdering), "alternate": .text(options.alternate ?? "non-ignorable"),
+            "maxVariable": .text(options.maxVariable), "normalization": .bool(options.normalization == true),
+            "backwards": .bool(options.backwards == true),
+            // MongoDB restores a dump with no other.
             "version": "57.1",
         ]
     }
 
-    /// Two collations compare alike whatever locale of the root's rules they name.
+    /// Two collations compare alike whichever of the locales with the same rules they name.
     public static func == (left: Collation, right: Collation) -> Bool {
-        left.strength == right.strength && left.caseLevel == right.caseLevel
-            && left.numericOrdering == right.numericOrdering
+        left.hasFormerKeys == right.hasFormerKeys && left.collator.rules == right.collator.rules
     }
 
-    public func hash(into hasher: inout Hasher) {
-        hasher.combine(strength)
-        hasher.combine(caseLevel)
-        hasher.combine(numericOrdering)
-    }
+    public func hash(into hasher: inout Hasher) { hasher.combine(collator.rules) }
 
     // MARK: - Comparing
 
@@ -178,7 +151,8 @@ public struct Collation: Hashable, Sendable {
 
     /// The bytes by which a string is compared, as the bytes of another string.
     public func key(of text: BSONString) -> BSONString {
-        var key = CollationKey(self)
+        guard hasFormerKeys else { return BSONString(utf8: collator.key(of: text.utf8)[...]) }
+        var key = FormerCollationKey(options)
         return BSONString(utf8: key.bytes(of: text.utf8)[...])
     }
 }

@@ -1,5 +1,6 @@
 import CairnBSON
 import Foundation
+internal import _FoundationICU
 
 /// A moment taken apart in the Gregorian calendar, extended to all years.
 ///
@@ -123,6 +124,21 @@ enum Zone: Sendable {
     /// Milliseconds of about 100,000 years.
     private static let farthest: Int64 = 3_200_000_000_000_000
 
+    /// Foundation takes more: `GMT+5`, and ICU's names from Java's early days, by which `BST` is Bangladesh.
+    private static let olsonNames: Set<String> = {
+        let short = ["CET", "EET", "EST", "HST", "MET", "MST", "PRC", "ROC", "ROK", "UCT", "WET"]
+        var status = U_ZERO_ERROR
+        // Safety: ICU takes a null enumeration for an empty one, and each name is copied before the next is asked for.
+        let all = unsafe swift_ucal_openTimeZones(&status)
+        defer { unsafe swift_uenum_close(all) }
+        var names = Set(short)
+        while let next = unsafe swift_uenum_next(all, nil, &status) {
+            let name = unsafe String(cString: next)
+            if name.count != 3, !name.hasPrefix("SystemV/") { names.insert(name) }
+        }
+        return names
+    }()
+
     /// - Throws: code 40485 for a name that is neither.
     init(_ name: String) throws(QueryError) {
         if name == "UTC" || name == "GMT" || name == "Z" {
@@ -141,7 +157,7 @@ enum Zone: Sendable {
                     return
                 }
             }
-        } else if let zone = TimeZone(identifier: name) {
+        } else if Self.olsonNames.contains(name), let zone = TimeZone(identifier: name) {
             self = .place(zone)
             return
         }

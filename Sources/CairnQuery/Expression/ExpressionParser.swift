@@ -58,9 +58,7 @@ struct ExpressionParser {
         case .root: return tail.map(ExpressionNode.field) ?? .root
         case .slot(let slot): return .variable(slot: slot, path: tail)
         case nil:
-            if name == "SEARCH_META" || name == "USER_ROLES" || name == "CLUSTER_TIME" || name == "JS_SCOPE"
-                || name == "IS_MR"
-            {
+            if name == "SEARCH_META" || name == "JS_SCOPE" || name == "IS_MR" {
                 throw QueryError(ErrorCode(51144), "Builtin variable '$$\(name)' is not available")
             }
             throw QueryError(ErrorCode(17276), "Use of undefined variable: \(name)")

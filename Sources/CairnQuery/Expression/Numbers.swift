@@ -1,4 +1,5 @@
 import CairnBSON
+import Foundation
 
 /// Arithmetic on BSON's four number types as MongoDB promotes them: the wider of int32, int64, double and decimal.
 enum Numbers {
@@ -69,5 +70,12 @@ enum Numbers {
     /// Like the exact operation, but integers beyond 64 bits become a double, as aggregation does it.
     static func sumOrDouble(_ left: Value, _ right: Value) -> Value {
         sum(left, right) ?? .double((left.numericDouble ?? 0) + (right.numericDouble ?? 0))
+    }
+}
+
+extension Decimal128 {
+    /// The nearest decimal of 34 digits, as sums take a double. Other operators take 15.
+    init(allDigitsOf number: Double) {
+        self = Decimal128(rounding: String(format: "%.34g", number)) ?? Decimal128(number)
     }
 }

@@ -30,6 +30,10 @@ extension ExpressionOperators {
         "$toBool": convert(to: .bool, "$toBool"),
         "$toDate": convert(to: .date, "$toDate"),
         "$toObjectId": convert(to: .objectID, "$toObjectId"),
+        "$toUUID": unary { (value) throws(QueryError) in
+            guard let value, !value.isNullish else { return .null }
+            return try Conversion.convert(value, to: .binary, subtype: .uuid, format: .uuid)
+        },
         "$convert": { (parser, value, name) throws(QueryError) in
             let operands = try parser.named(value, name, ["input", "to", "onError", "onNull", "format"], required: 2)
             let hasOnError = operands[2] != nil
@@ -38,11 +42,20 @@ extension ExpressionOperators {
             return parser.folded(
                 .nary(
                     { (values) throws(QueryError) in
-                        let type = try values[1].flatMap { (target) throws(QueryError) in try targetType(target) }
+                        let detailed = values[1]?.asDocument
+                        let type = try targetType(detailed?["type"] ?? values[1] ?? .null)
+                        let subtype = try subtype(detailed?["subtype"] ?? 0)
+                        var format: BinaryText?
+                        if let name = values[4], !name.isNullish { format = try BinaryText(named: name) }
                         guard let input = values[0], !input.isNullish else { return hasOnNull ? values[3] : .null }
                         guard let type else { return .null }
+                        if format == nil, Conversion.needsFormat(input, to: type) {
+                            throw QueryError(
+                                ErrorCode(4_341_115),
+                                "$convert needs a 'format' to convert from '\(input.type.alias)' to '\(type.alias)'")
+                        }
                         do throws(QueryError) {
-                            return try Conversion.convert(input, to: type)
+                            return try Conversion.convert(input, to: type, subtype: subtype, format: format ?? .auto)
                         } catch {
                             if hasOnError { return values[2] }
                             throw error
@@ -62,6 +75,13 @@ extension ExpressionOperators {
         return type
     }
 
+    private static func subtype(_ value: Value) throws(QueryError) -> Binary.Subtype {
+        guard let number = value.intExactly.flatMap(UInt8.init(exactly:)), number <= 9 || number >= 128 else {
+            throw QueryError(ErrorCode(4_341_107), "In $convert, 'subtype' is no BinData type: \(value)")
+        }
+        return Binary.Subtype(rawValue: number)
+    }
+
     private static func convert(to type: BSONType, _ name: String) -> Parse {
         unary { (value) throws(QueryError) in
             guard let value, !value.isNullish else { return .null }
@@ -72,7 +92,27 @@ extension ExpressionOperators {
 
 /// Conversions between types, as `$convert` defines them.
 enum Conversion {
-    static func convert(_ value: Value, to type: BSONType) throws(QueryError) -> Value {
+    static func needsFormat(_ value: Value, to type: BSONType) -> Bool {
+        switch (value, type) {
+        case (.string, .binary): true
+        case (.binary(let binary), .string): binary.subtype != .uuid
+        default: false
+        }
+    }
+
+    static func convert(
+        _ value: Value, to type: BSONType, subtype: Binary.Subtype = .generic, format: BinaryText = .auto
+    ) throws(QueryError) -> Value {
+        switch (value, type) {
+        case (.string(let text), .binary): return .binary(try format.binary(of: text, subtype: subtype))
+        case (.binary(let binary), .binary):
+            guard subtype != .uuid || binary.data.count == 16 else { throw failure(value, type) }
+            return .binary(Binary(binary.data, subtype: subtype))
+        case (.binary(let binary), .string):
+            guard let text = format.text(of: binary) else { throw failure(value, type) }
+            return .text(text)
+        default: break
+        }
         if value.type == type { return value }
         let converted: Value? =
             switch type {
@@ -188,14 +228,7 @@ enum Conversion {
         case .decimal128(let number): return number.description
         case .objectID(let id): return id.hex
         case .date(let milliseconds): return DateText.format(milliseconds, DateText.iso, zone: .utc)
-        case .binary(let binary) where binary.subtype == .uuid && binary.data.count == 16:
-            let digits = binary.data.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
-            var text = ""
-            for (index, digit) in digits.enumerated() {
-                if [8, 12, 16, 20].contains(index) { text += "-" }
-                text.append(digit)
-            }
-            return text
+        case .binary(let binary): return BinaryText.uuid.text(of: binary)
         default: return nil
         }
     }

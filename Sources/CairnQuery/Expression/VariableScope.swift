@@ -29,7 +29,8 @@ struct VariableScope: Sendable {
         case "ROOT", "CURRENT": return .root
         case "REMOVE": return .constant(nil)
         case "NOW": return .constant(.date(milliseconds: context.nowMilliseconds))
-        case "CLUSTER_TIME": return context.clusterTime.map { .constant(.timestamp($0)) }
+        case "CLUSTER_TIME": return .constant(.timestamp(context.timestamp))
+        case "USER_ROLES": return .constant(.array(BSONArray()))
         default:
             // A stage binds undefined where what it took the value from is missing.
             return context.variables.last { $0.name == name }.map { variable in
@@ -61,7 +62,7 @@ struct VariableScope: Sendable {
             throw QueryError(.failedToParse, "'\(name)' starts with an invalid character for a user variable name")
         }
         for scalar in name.unicodeScalars.dropFirst() {
-            let isFine = ScalarSet.wordCharacters.contains(scalar.value) || scalar.value >= 128
+            let isFine = !scalar.isASCII || scalar == "_" || UInt8(ascii: scalar).isASCIILetterOrDigit
             guard isFine else {
                 throw QueryError(
                     .failedToParse, "'\(name)' contains an invalid character for a variable name: '\(scalar)'")

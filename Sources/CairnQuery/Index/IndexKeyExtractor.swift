@@ -24,6 +24,10 @@ public struct IndexKeyExtractor: Sendable {
     /// How strings are ordered; nil for by their bytes.
     public let collation: Collation?
 
+    /// Whether a sparse index has a key where a path leads through an array to nothing, as those have that record no
+    /// rules.
+    public var hasFormerSparseKeys = false
+
     /// The most fields of one index.
     static let fieldsMax = 32
 
@@ -251,9 +255,10 @@ public struct IndexKeyExtractor: Sendable {
                         ErrorCode(16766),
                         "hashed indexes do not currently support array values. Found array at path: \(path)")
                 }
-                var spread = ArraySpread(paths: paths)
+                var spread = ArraySpread(paths: paths, skipsMissing: isSparse && !hasFormerSparseKeys)
                 try spread.run(document)
-                return isSparse && !spread.foundAny ? .none : .spread(spread.keys, isMultikey: spread.isMultikey)
+                return isSparse && !spread.foundAny || spread.keys.isEmpty
+                    ? .none : .spread(spread.keys, isMultikey: spread.isMultikey)
             }
         }
         return isSparse && !isAnyThere ? .none : .plain(fields)
@@ -265,6 +270,7 @@ public struct IndexKeyExtractor: Sendable {
 private struct ArraySpread {
     private enum Slot {
         case done(Value)
+        case missing
         /// The value reached so far, and the next component to resolve in it.
         case open(Value, Int)
     }
@@ -274,7 +280,13 @@ private struct ArraySpread {
     private(set) var isMultikey = false
     private(set) var foundAny = false
 
-    init(paths: [FieldPath]) { self.paths = paths }
+    /// Whether there is no key of which all values are missing.
+    private let skipsMissing: Bool
+
+    init(paths: [FieldPath], skipsMissing: Bool) {
+        self.paths = paths
+        self.skipsMissing = skipsMissing
+    }
 
     mutating func run(_ document: Document) throws(QueryError) {
         try step(paths.map { _ in .open(.document(document), 0) })
@@ -296,6 +308,7 @@ private struct ArraySpread {
             arrayPrefix = prefix
         }
         guard let arrayPrefix, let array = array(in: slots) else {
+            if skipsMissing, slots.allSatisfy({ if case .missing = $0 { true } else { false } }) { return }
             keys.append(slots.map { if case .done(let value) = $0 { value } else { .null } })
             return
         }
@@ -304,7 +317,7 @@ private struct ArraySpread {
             try step(
                 slots.enumerated().map { index, slot in
                     guard case .open = slot else { return slot }
-                    return .done(paths[index].components.count == arrayPrefix.count ? .undefined : .null)
+                    return paths[index].components.count == arrayPrefix.count ? .done(.undefined) : .missing
                 })
             foundAny = true
             return
@@ -319,7 +332,7 @@ private struct ArraySpread {
                 } else if case .document = element {
                     next[index] = .open(element, component)
                 } else {
-                    next[index] = .done(.null)
+                    next[index] = .missing
                 }
             }
             try step(next)
@@ -353,7 +366,7 @@ private struct ArraySpread {
                     return .open(value, index)
                 }
             case .document(let document) where index < path.components.count:
-                guard let inner = document[path.components[index].name] else { return .done(.null) }
+                guard let inner = document[path.components[index].name] else { return .missing }
                 value = inner
                 index += 1
                 if index == path.components.count {
@@ -361,7 +374,7 @@ private struct ArraySpread {
                     foundAny = true
                     return .done(inner)
                 }
-            default: return .done(.null)
+            default: return .missing
             }
         }
     }

@@ -173,7 +173,7 @@ struct ProjectionParser {
         case .bool, .int32, .int64, .double, .decimal128:
             try insert(value.isTruthy ? .include : .exclude, at: path)
         case .document(let document):
-            if document.isEmpty && kind == .stage {
+            if document.isEmpty && (kind == .stage || kind == .find) {
                 throw QueryError(
                     ErrorCode(51270), "An empty sub-projection is not a valid value. Found empty object at path")
             }

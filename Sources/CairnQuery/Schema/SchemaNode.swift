@@ -360,6 +360,8 @@ private struct SchemaParser {
         for name in names {
             if name == "number" {
                 types.formUnion([.int32, .int64, .double, .decimal128])
+            } else if name == "integer" {
+                throw QueryError(.failedToParse, "$jsonSchema type 'integer' is not currently supported.")
             } else if let found = lookup(name.string) {
                 types.formUnion(found)
             } else {

@@ -27,6 +27,8 @@ public struct Update: Sendable {
     public let positionalPath: String?
     /// The paths that may change, cut before the first array step; nil when any may.
     public let touchedPaths: [String]?
+    /// Levels of a document that is stored. A message may have more, so that commands and answers can hold it.
+    public static let depthMax = 180
     /// Whether a result can be deeper than its parts were known to be.
     private let checksDepth: Bool
 
@@ -55,12 +57,11 @@ public struct Update: Sendable {
                     "The dollar ($) prefixed field '\(element.name)' in '\(element.name)' is not allowed in the context of "
                         + "an update's replacement document. Consider using an aggregation pipeline with $replaceWith.")
             }
+            if document.count(where: { $0.isNamed("_id") }) > 1 { throw Document.severalIDs }
             kind = .replacement
-            let seconds = UInt32(truncatingIfNeeded: context.nowMilliseconds / 1000)
             body = .replacement(
-                document.fillingEmptyTimestamps(
-                    with: context.clusterTime ?? Timestamp(seconds: seconds, increment: 1)))
-            checksDepth = false
+                context.keepsEmptyTimestamps ? document : document.fillingEmptyTimestamps(with: context.timestamp))
+            checksDepth = true
         case .array(let array):
             var stages: [DocumentTransform] = []
             for element in array {
@@ -202,8 +203,8 @@ public struct Update: Sendable {
                 .bsonObjectTooLarge,
                 "Resulting document after update is larger than \(Self.documentBytesMax) bytes")
         }
-        if checksDepth && document.exceedsDepth(Document.depthMax) {
-            throw QueryError(.overflow, "Document exceeds maximum nested object depth of \(Document.depthMax)")
+        if checksDepth && document.exceedsDepth(Self.depthMax) {
+            throw QueryError(.overflow, "Document exceeds maximum nested object depth of \(Self.depthMax)")
         }
     }
 }

@@ -87,8 +87,8 @@ struct UpdateParser {
     private mutating func steps(_ path: String) throws(QueryError) -> [UpdateTree.Step] {
         guard !path.isEmpty else { throw QueryError(.emptyFieldName, "An empty update path is not valid.") }
         let parts = FieldPath.parts(of: path)
-        guard parts.count <= FieldPath.depthMax else {
-            throw QueryError(.overflow, "Document exceeds maximum nested object depth of \(Document.depthMax)")
+        guard parts.count <= Update.depthMax else {
+            throw QueryError(.overflow, "Document exceeds maximum nested object depth of \(Update.depthMax)")
         }
         var steps: [UpdateTree.Step] = []
         for (index, part) in parts.enumerated() {
@@ -141,9 +141,9 @@ struct UpdateParser {
         // A value is known to be shallow enough only together with the place that it goes to.
         switch value {
         case .document(let document)?:
-            checksDepth = checksDepth || document.exceedsDepth(Document.depthMax - steps.count)
+            checksDepth = checksDepth || document.exceedsDepth(Update.depthMax - steps.count)
         case .array(let array)?:
-            checksDepth = checksDepth || array.document.exceedsDepth(Document.depthMax - steps.count)
+            checksDepth = checksDepth || array.document.exceedsDepth(Update.depthMax - steps.count)
         default: break
         }
         var plain: [String] = []
@@ -166,9 +166,7 @@ struct UpdateParser {
             }
             switch document["$type"]?.stringValue {
             case "date": return .date(milliseconds: now)
-            case "timestamp":
-                if let time = scope.context.clusterTime { return .timestamp(time) }
-                return .timestamp(Timestamp(seconds: UInt32(truncatingIfNeeded: now / 1000), increment: 1))
+            case "timestamp": return .timestamp(scope.context.timestamp)
             default: break
             }
             throw QueryError(

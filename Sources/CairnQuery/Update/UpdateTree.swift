@@ -89,8 +89,9 @@ struct UpdateTree: Sendable {
         places.append(step)
     }
 
-    /// To be called after the last insertion and before the tree is applied. New fields appear in this order: numbers by value, then
-    /// names by bytes.
+    /// To be called after the last insertion and before the tree is applied.
+    ///
+    /// New fields appear in the order of their names' bytes, two array positions in that of their numbers.
     mutating func finish() {
         children.sort { Self.goesFirst($0.step, $1.step) }
         places = PlaceTable()
@@ -113,7 +114,6 @@ struct UpdateTree: Sendable {
         switch (left, right) {
         case (.field(let a), .field(let b)):
             if let x = a.index, let y = b.index { return x < y }
-            if (a.index == nil) != (b.index == nil) { return a.index != nil }
             return a.name < b.name
         case (.field, _): return true
         case (_, .field): return false
@@ -259,7 +259,9 @@ struct UpdateTree: Sendable {
         for child in children.indices {
             switch children[child].step {
             case .field(let component):
-                guard let index = component.index else {
+                // Unlike a query, an update takes `00` for a position.
+                let isNumber = component.name.utf8.allSatisfy(\.isASCIIDigit)
+                guard let index = component.index ?? (isNumber ? Int(component.name.string) : nil) else {
                     guard try Self.apply(children[child].node, to: nil, name(child), situation) == nil else {
                         throw notViable(children[child].step, .array(array))
                     }
@@ -305,6 +307,7 @@ struct UpdateTree: Sendable {
         }
         for (index, child) in pending {
             guard let value = try Self.apply(children[child].node, to: nil, name(child), situation) else { continue }
+            guard index >= position else { throw Self.conflict(name(child), at: "\(path).\(index)") }
             guard index - position <= Self.paddingMax else {
                 throw QueryError(
                     .cannotBackfillArray,
@@ -345,7 +348,7 @@ struct ArrayFilter: Sendable {
         }
         let scalars = name.unicodeScalars.map(\.value)
         guard let first = scalars.first, first >= 97 && first <= 122,
-            scalars.allSatisfy({ ScalarSet.wordCharacters.contains($0) && $0 != 0x5F })
+            scalars.allSatisfy({ UInt8(exactly: $0)?.isASCIILetterOrDigit == true })
         else {
             throw QueryError(
                 .badValue,

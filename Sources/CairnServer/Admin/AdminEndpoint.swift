@@ -19,19 +19,14 @@ struct AdminEndpoint: Sendable {
         }
     }
 
-    func application() -> some ApplicationProtocol {
+    func application(whenListening: @escaping @Sendable () -> Void) -> some ApplicationProtocol {
         let router = Router(context: Context.self)
         router.get("/healthz") { _, _ in "ok\n" }
         router.get("/readyz") { _, _ in
-            let leaderless = await node.leaderlessGroups()
+            let reason = await node.reasonNotReady()
             return Response(
-                status: leaderless.isEmpty ? .ok : .serviceUnavailable, headers: [.contentType: "text/plain"],
-                body: .init(
-                    byteBuffer: ByteBuffer(
-                        string: leaderless.isEmpty
-                            ? "ready\n"
-                            : "groups without a leader: \(leaderless.map { "\($0.rawValue)" }.joined(separator: ", "))\n"
-                    )))
+                status: reason == nil ? .ok : .serviceUnavailable, headers: [.contentType: "text/plain"],
+                body: .init(byteBuffer: ByteBuffer(string: "\(reason ?? "ready")\n")))
         }
         router.get("/metrics") { _, _ in
             Response(
@@ -48,7 +43,7 @@ struct AdminEndpoint: Sendable {
         return Application(
             router: router,
             configuration: .init(address: .hostname(address.host, port: address.port), serverName: "cairn"),
-            logger: quiet(node.shared.logger))
+            onServerRunning: { _ in whenListening() }, logger: quiet(node.shared.logger))
     }
 
     private func addTestCommands(to router: Router<Context>) {

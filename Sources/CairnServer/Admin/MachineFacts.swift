@@ -1,3 +1,4 @@
+import CairnBSON
 import Glibc
 
 /// What the operating system says about the machine and this process.
@@ -25,6 +26,21 @@ struct MachineFacts: Sendable {
     }()
 
     static var processID: Int32 { getpid() }
+
+    /// What the process has used since it began, as `extra_info` of `serverStatus` names it.
+    static func usage() -> Document {
+        var usage = rusage()
+        // Safety: the call fills the structure, which lives through it.
+        _ = unsafe getrusage(RUSAGE_SELF.rawValue, &usage)
+        let counts: [(String, Int)] = [
+            ("user_time_us", usage.ru_utime.tv_sec * 1_000_000 + usage.ru_utime.tv_usec),
+            ("system_time_us", usage.ru_stime.tv_sec * 1_000_000 + usage.ru_stime.tv_usec),
+            ("maximum_resident_set_kb", usage.ru_maxrss), ("input_blocks", usage.ru_inblock),
+            ("output_blocks", usage.ru_oublock), ("page_reclaims", usage.ru_minflt), ("page_faults", usage.ru_majflt),
+            ("voluntary_context_switches", usage.ru_nvcsw), ("involuntary_context_switches", usage.ru_nivcsw),
+        ]
+        return Document(counts.map { ($0, Value.int64(Int64($1))) })
+    }
 
     /// Bytes of memory that the process holds now, or 0 where the system does not say.
     static func residentBytes() -> UInt64 {

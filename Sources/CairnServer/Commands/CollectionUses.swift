@@ -28,16 +28,47 @@ struct CollectionUses: Sendable {
         private var counts = [Int64](repeating: 0, count: Kind.allCases.count)
         private var microseconds = [Int64](repeating: 0, count: Kind.allCases.count)
 
+        /// For each kind, how many took a number of microseconds that has so many bits.
+        private var histograms = [UInt32](repeating: 0, count: Kind.allCases.count * bucketCount)
+        private static let bucketCount = 32
+
         mutating func add(_ kind: Kind, microseconds time: Int64) {
+            let bucket = min(time.bitWidth - time.leadingZeroBitCount, Self.bucketCount - 1)
+            histograms[kind.rawValue * Self.bucketCount + bucket] &+= 1
             counts[kind.rawValue] += 1
             microseconds[kind.rawValue] += time
         }
 
         mutating func add(_ other: Use) {
+            for index in histograms.indices { histograms[index] &+= other.histograms[index] }
             for index in counts.indices {
                 counts[index] += other.counts[index]
                 microseconds[index] += other.microseconds[index]
             }
+        }
+
+        /// As `latencyStats` of `$collStats`.
+        func latencies(withHistograms: Bool) -> Document {
+            func part(_ kinds: [Kind]) -> Value {
+                var part: Document = [
+                    "latency": .int64(kinds.reduce(0) { $0 + microseconds[$1.rawValue] }),
+                    "ops": .int64(kinds.reduce(0) { $0 + counts[$1.rawValue] }),
+                ]
+                guard withHistograms else { return .document(part) }
+                var buckets: [Value] = []
+                for bucket in 0..<Self.bucketCount {
+                    let count: Int64 = kinds.reduce(0) {
+                        $0 + Int64(histograms[$1.rawValue * Self.bucketCount + bucket])
+                    }
+                    if count > 0 { buckets.append(["micros": .int64((1 << bucket) / 2), "count": .int64(count)]) }
+                }
+                part.append("histogram", .array(BSONArray(buckets)))
+                return .document(part)
+            }
+            return [
+                "reads": part([.queries, .getmore]), "writes": part([.insert, .update, .remove]),
+                "commands": part([.commands]), "transactions": part([]),
+            ]
         }
 
         var document: Document {
@@ -57,6 +88,8 @@ struct CollectionUses: Sendable {
     }
 
     private var uses: [String: Use] = [:]
+
+    subscript(namespace: String) -> Use { uses[namespace] ?? Use() }
 
     mutating func note(_ namespace: String, _ kind: Kind, microseconds: Int64) {
         guard uses[namespace] != nil || uses.count < Self.collectionsMax else { return }

@@ -73,6 +73,7 @@ struct CommandTable: Sendable {
             byName[command.name] = index
             byName[command.name.lowercased()] = index
         }
+        byName["deleteIndexes"] = byName["dropIndexes"]
         self.byName = byName
     }
 

@@ -56,6 +56,12 @@ enum DiagnosticCommands {
                 for loop in node.siblings { await loop.requestFlush() }
                 return ["numFiles": .int32(Int32(node.siblings.count)), "ok": .double(1)]
             },
+            .local("mapReduce", "is refused: aggregate does its work") { _, _ in
+                throw QueryError(
+                    .commandNotSupported,
+                    "mapReduce is not supported: use aggregate, with $project for map, $group for reduce, and $merge "
+                        + "or $out for out")
+            },
             .local("compact", "merges the tables in which this node has a collection", compact),
         ]
     }
@@ -111,16 +117,17 @@ enum DiagnosticCommands {
         ]
     }
 
-    private static func serverStatus(_ invocation: Invocation, _ node: isolated NodeLoop) -> Document {
+    private static func serverStatus(_ invocation: Invocation, _ node: isolated NodeLoop) async -> Document {
         let configuration = node.shared.configuration
         let memory = MachineFacts.residentBytes()
         let connections = node.shared.connectionCount
         let uptime = node.clock.nanoseconds - node.shared.startedAtNanoseconds
-        return [
+        var status: Document = [
             "host": .string(BSONString(configuration.address.client.description)),
             "version": .string(BSONString(compatibleVersionText)), "process": "cairn",
             "pid": .int64(Int64(MachineFacts.processID)), "uptime": .double(Double(uptime / 1_000_000_000)),
             "uptimeMillis": .int64(Int64(uptime / 1_000_000)),
+            "uptimeEstimate": .int64(Int64(uptime / 1_000_000_000)),
             "localTime": .date(milliseconds: node.clock.wallMilliseconds),
             "connections": [
                 "current": .int32(Int32(connections.open)),
@@ -131,8 +138,10 @@ enum DiagnosticCommands {
             ],
             "opcounters": .document(node.shared.counters.document),
             "mem": ["bits": .int32(64), "resident": .int64(Int64(memory >> 20)), "supported": .bool(true)],
-            "ok": .double(1),
+            "extra_info": .document(MachineFacts.usage()),
         ]
+        for section in await node.trafficSections() { status.append(section.name.string, section.value) }
+        return status.appending("ok", 1.0)
     }
 
     private static func listCommands(_ invocation: Invocation, _ node: isolated NodeLoop) -> Document {

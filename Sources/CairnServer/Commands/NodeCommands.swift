@@ -11,19 +11,24 @@ enum NodeCommands {
             .local("cairnAddNode", "takes a node into the cluster: {client, peer, http}") { invocation, node in
                 let change = LayoutChange.add(
                     clientAddress: try address("client", invocation), peerAddress: try address("peer", invocation),
-                    httpAddress: try address("http", invocation))
-                var reply = DocumentBuilder()
-                let layout = try await node.changeLayout { router, deadline throws(QueryError) in
-                    try await router.changeLayout(change, deadline: deadline)
+                    httpAddress: try address("http", invocation), isAwaited: true)
+                return try await node.welcome(at: try address("peer", invocation), by: change)
+            },
+            .local("cairnRejoinNode", "gives {node}, which has lost its disk, a new number") { invocation, node in
+                let id = try number("node", invocation)
+                let asked = node.clock.nanoseconds
+                node.peers?.ping()
+                try await Task.sleep(for: .milliseconds(500))
+                guard id != node.shared.configuration.node, node.peers?.lastHeard(id) ?? 0 < asked else {
+                    throw QueryError(.illegalOperation, "node \(id.rawValue) is running, so it has its data")
                 }
-                let peer = try address("peer", invocation)
-                let id = layout.nodes.first { $0.peerAddress == peer }?.id.rawValue ?? 0
-                reply.append("node", .int64(Int64(id)))
-                reply.append("cluster", node.shared.configuration.clusterName)
-                if let life = node.storage?.identity.life { reply.append("life", life.document) }
-                reply.append("layout", layout.document)
-                reply.append("ok", 1.0)
-                return reply.finish()
+                return try await node.welcome(at: node.shared.layout.node(id)?.peerAddress, by: .renew(id))
+            },
+            change("cairnSetReplicas", "gives every group so many {replicas}") { invocation in
+                guard let count = invocation.body["replicas"]?.intExactly else {
+                    throw QueryError(.badValue, "cairnSetReplicas needs 'replicas', a number")
+                }
+                return .replicas(count)
             },
             change("cairnDrainNode", "moves all replicas of {node} away") { .drain(try number("node", $0)) },
             change("cairnActivateNode", "gives a drained {node} replicas again") {
@@ -82,6 +87,21 @@ enum NodeCommands {
 }
 
 extension NodeLoop {
+    /// Makes a change, and answers with what the folder of the node at that peer address is made from.
+    fileprivate func welcome(at peer: String?, by change: LayoutChange) async throws(QueryError) -> Document {
+        let layout = try await changeLayout { router, deadline throws(QueryError) in
+            try await router.changeLayout(change, deadline: deadline)
+        }
+        guard let id = layout.nodes.first(where: { $0.peerAddress == peer })?.id, let storage else {
+            throw QueryError(.nodeNotFound, "the cluster has changed meanwhile: see 'cairn node list'")
+        }
+        return [
+            "node": .int64(Int64(id.rawValue)), "cluster": .text(shared.configuration.clusterName),
+            "life": .document(storage.identity.life.document), "layout": .document(layout.document),
+            "hasRun": .bool(storage.acquaintances.knows(id)), "ok": 1.0,
+        ]
+    }
+
     /// Has the meta group change the layout, and goes by the result at once.
     fileprivate func changeLayout(
         _ change: (Router, UInt64) async throws(QueryError) -> ClusterLayout

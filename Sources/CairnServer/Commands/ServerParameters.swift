@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnQuery
+import CairnSharding
 import CairnWire
 
 /// A setting of the node that clients may read by name, and some of them change while it runs.
@@ -36,9 +37,11 @@ enum ServerParameters {
         ServerParameter(
             name: "maxBsonObjectSize", read: { _ in .int32(Int32(WireLimits.documentBytesMax)) }, write: nil,
             isSetAtStartup: false),
-        ServerParameter(
-            name: "ttlMonitorSleepSecs", read: { .int32(Int32(clamping: $0.shared.configuration.expirySleepSeconds)) },
-            write: nil),
+        ServerParameter(name: "ttlMonitorSleepSecs", read: { .int32(Int32(clamping: $0.expirySleepSeconds)) }) {
+            value, node in
+            let seconds = Int(try whole(value, "ttlMonitorSleepSecs", 1...Int64(Int32.max)))
+            for loop in node.siblings { await loop.setExpirySleep(seconds: seconds) }
+        },
     ]
 
     /// With much less, what does not fit would go to the disk in more files than can be open.
@@ -141,6 +144,11 @@ enum ServerParameters {
 }
 
 extension NodeLoop {
+    fileprivate func setExpirySleep(seconds: Int) {
+        expirySleepSeconds = seconds
+        for group in groupsInOrder { group.setExpirySleep(seconds: seconds) }
+    }
+
     fileprivate var cursorTimeoutMilliseconds: Int64 {
         Int64(clamping: (router?.options.cursorIdleNanoseconds ?? 0) / 1_000_000)
     }

@@ -1,6 +1,7 @@
 import CairnDefects
 import CairnRaft
 import Configuration
+import Foundation
 import SystemPackage
 import Yams
 
@@ -9,7 +10,7 @@ import Yams
 public enum ConfigurationLoader {
     /// Every key that a file may hold.
     static let keys: Set<String> = [
-        "node.id", "node.data", "node.event-loops", "node.connections", "node.test-commands",
+        "node.id", "node.data", "node.listen", "node.event-loops", "node.connections", "node.test-commands",
         "cluster.name", "cluster.nodes", "cluster.groups", "cluster.replicas",
         "cluster.rebuild-after-seconds", "cluster.spread-at-bytes",
         "raft.heartbeat-ms", "raft.election-timeout-ms", "raft.quiet-after-ms", "raft.log-bytes", "raft.log-entries",
@@ -27,6 +28,8 @@ public enum ConfigurationLoader {
     public static func load(file: String?, flags: [String: String]) async throws(ConfigurationError)
         -> NodeConfiguration
     {
+        let environment = ProcessInfo.processInfo.environment
+        try EnvironmentNames.check(environment.keys, keys: keys.union(["node.port"]))
         var providers: [any ConfigProvider] = [
             InMemoryProvider(
                 name: "flags",
@@ -51,6 +54,10 @@ public enum ConfigurationLoader {
         do throws(ConfigurationError) {
             return try read(reader, hasFile: file != nil).validated()
         } catch {
+            let variable = EnvironmentNames.variable(for: error.key)
+            if flags[error.key] == nil, environment[variable] != nil {
+                throw ConfigurationError(key: "\(variable) (\(error.key))", problem: error.problem, fix: error.fix)
+            }
             throw ConfigurationError(file: error.file ?? file, key: error.key, problem: error.problem, fix: error.fix)
         }
     }
@@ -111,9 +118,38 @@ public enum ConfigurationLoader {
                 fix: "set one of key-file, key and key-command")
         }
         result.encryption = sources.first
-        if let value = try reader.string("log.level") { result.logLevel = value }
+        if let value = try reader.string("log.level") {
+            result.logLevel = value.lowercased() == "warn" ? "warning" : value.lowercased()
+        }
         if let value = try reader.integer("log.long-turn-ms") { result.longTurnMilliseconds = value }
+        result.listenAddresses = try reader.list("node.listen")
+        if result.founders == nil { try settleIdentity(of: &result, reader, hasFile: hasFile) }
         return result
+    }
+
+    /// Sees that a configuration which lists nodes says which one this is, and of which cluster.
+    private static func settleIdentity(
+        of result: inout NodeConfiguration, _ reader: KeyReader, hasFile: Bool
+    ) throws(ConfigurationError) {
+        // A folder that was made by the defaults goes on by them.
+        let owner = try? NodeFolder.owner(of: result.dataDirectory)
+        if result.nodes.count > 1, try reader.integer("node.id") == nil, owner != result.node {
+            let nodes = result.nodes.map { "\($0.id.rawValue) (\($0.client))" }.joined(separator: ", ")
+            throw ConfigurationError(
+                key: "node.id", problem: "nothing says which node this is", fix: "pass --node with one of \(nodes)")
+        }
+        if hasFile, try reader.string("cluster.name") == nil, owner == nil {
+            throw ConfigurationError(
+                key: "cluster.name", problem: "the cluster has no name",
+                fix: "give it one, by which its nodes tell each other from those of other clusters")
+        }
+        // After `cairn node rejoin` the node has another number than its line, and is started as before.
+        guard owner != nil, let joined = try joinedFolder(result.dataDirectory), joined.node != result.node,
+            let line = result.nodes.first(where: { $0.id == result.node }),
+            joined.nodes.contains(where: { $0.id == joined.node && $0.peer == line.peer })
+        else { return }
+        (result.node, result.nodes) = (joined.node, joined.nodes)
+        (result.replicas, result.founders) = (joined.replicas, joined.founders)
     }
 
     /// The deliberate bugs that a node is told to have.
@@ -153,6 +189,19 @@ public enum ConfigurationLoader {
         }
     }
 
+    /// What editors and web pages put into a file, and the parser's complaint does not show.
+    private static func unseenCause(in text: String) -> String? {
+        for (number, line) in zip(1..., text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)) {
+            let content = line.prefix { $0 != "#" }
+            if content.hasPrefix("```") { return "line \(number) is a Markdown fence: remove it" }
+            if content.contains("\u{A0}") { return "line \(number) has a no-break space: write a plain one" }
+            if content.prefix(while: \.isWhitespace).contains("\t") {
+                return "line \(number) has a tab: indent with spaces"
+            }
+        }
+        return nil
+    }
+
     /// Refuses a file with a key that means nothing, which would otherwise be a setting that silently has no effect.
     private static func checkKeys(of file: String) throws(ConfigurationError) {
         let text: String
@@ -172,7 +221,12 @@ public enum ConfigurationLoader {
                 }
                 unsafe bytes.append(contentsOf: chunk[..<count])
             }
-            text = String(decoding: bytes, as: UTF8.self)
+            guard !bytes.contains(0), let decoded = String(validating: bytes, as: UTF8.self) else {
+                throw ConfigurationError(
+                    file: file, key: "(file)", problem: bytes.contains(0) ? "seems to be UTF-16" : "is not UTF-8",
+                    fix: "save it as UTF-8")
+            }
+            text = decoded
         } catch let error as ConfigurationError {
             throw error
         } catch {
@@ -183,7 +237,8 @@ public enum ConfigurationLoader {
         let root: Any?
         do { root = try Yams.load(yaml: text) } catch {
             throw ConfigurationError(
-                file: file, key: "(file)", problem: "not valid YAML: \(error)", fix: "mend that line")
+                file: file, key: "(file)", problem: "not valid YAML: \(error)",
+                fix: unseenCause(in: text) ?? "mend that line")
         }
         guard let sections = root as? [String: Any] else {
             throw ConfigurationError(
@@ -219,14 +274,22 @@ private struct KeyReader {
         try value(key, "a list of texts") { try config.requiredStringArray(forKey: ConfigKey(key)) }
     }
 
+    /// A list, or one text with commas.
+    func list(_ key: String) throws(ConfigurationError) -> [String] {
+        guard let text = config.string(forKey: ConfigKey(key)) else { return try strings(key) ?? [] }
+        return text.split { $0 == "," || $0.isWhitespace }.map(String.init)
+    }
+
     func integer(_ key: String) throws(ConfigurationError) -> Int? {
         // A flag is text whatever it means, so text that reads as a number is one.
-        if let text = config.string(forKey: ConfigKey(key)), let number = Int(text) { return number }
-        return try value(key, "a whole number") { try config.requiredInt(forKey: ConfigKey(key)) }
+        if let text = config.string(forKey: ConfigKey(key)), let number = Quantity.parse(text, for: key) {
+            return number
+        }
+        return try value(key, Quantity.form(for: key)) { try config.requiredInt(forKey: ConfigKey(key)) }
     }
 
     func boolean(_ key: String) throws(ConfigurationError) -> Bool? {
-        if let text = config.string(forKey: ConfigKey(key)), let flag = Bool(text) { return flag }
+        if let text = config.string(forKey: ConfigKey(key)), let flag = Bool(text.lowercased()) { return flag }
         return try value(key, "true or false") { try config.requiredBool(forKey: ConfigKey(key)) }
     }
 
@@ -235,7 +298,8 @@ private struct KeyReader {
         do { return try read() } catch {
             // The library's error type is its own; its text is what tells a missing key from an unreadable one.
             if "\(error)".hasPrefix("Missing required config value") { return nil }
-            throw ConfigurationError(file: file, key: key, problem: "is not \(kind)", fix: "write \(kind)")
+            throw ConfigurationError(
+                file: file, key: key, problem: "is not \(kind.prefix { $0 != "," })", fix: "write \(kind)")
         }
     }
 }

@@ -1,7 +1,9 @@
 import CairnBSON
+import CairnClient
 import CairnDefects
 import CairnRaft
 import CairnReplication
+import Logging
 
 /// One node's address book entry: where clients, peers and browsers reach it.
 public struct NodeAddress: Hashable, Sendable {
@@ -19,7 +21,7 @@ public struct NodeAddress: Hashable, Sendable {
 
     /// Reads `1 client=HOST:PORT peer=HOST:PORT http=HOST:PORT`, the form of a line under `cluster.nodes`.
     public init(parsing line: String) throws(ConfigurationError) {
-        let words = line.split(separator: " ")
+        let words = line.split(whereSeparator: \.isWhitespace)
         guard let first = words.first, let id = UInt64(first), id > 0 else {
             throw ConfigurationError(
                 key: "cluster.nodes", problem: "'\(line)' does not start with a node number",
@@ -56,15 +58,13 @@ public struct SocketEndpoint: Hashable, Sendable, CustomStringConvertible {
         self.port = port
     }
 
-    /// Reads `HOST:PORT`; nil when there is no port or it is not in 1...65535.
+    /// Reads `HOST:PORT` or `[IPV6]:PORT`; nil when there is no port or it is not in 1...65535.
     public init?(parsing text: String) {
-        guard let colon = text.lastIndex(of: ":"), let port = Int(text[text.index(after: colon)...]),
-            (1...65535).contains(port), colon > text.startIndex
-        else { return nil }
-        self.init(host: String(text[..<colon]), port: port)
+        guard let (host, port) = ConnectionString.hostAndPort(text) else { return nil }
+        self.init(host: host, port: port)
     }
 
-    public var description: String { "\(host):\(port)" }
+    public var description: String { ConnectionString.address(host: host, port: port) }
 }
 
 /// Everything that a node is told before it starts.
@@ -75,6 +75,8 @@ public struct NodeConfiguration: Sendable {
     public var node = NodeID(rawValue: 1)
     /// The folder that holds all of this node's data.
     public var dataDirectory: String
+    /// Where the node listens for clients, each `HOST` or `HOST:PORT`; none for its client address.
+    public var listenAddresses: [String] = []
     /// Event loops, each a thread that owns some of the groups (1 to 64).
     public var eventLoops = 1
     /// A name that all nodes of a cluster share; peers of another name are refused.
@@ -155,6 +157,16 @@ public struct NodeConfiguration: Sendable {
         return own
     }
 
+    var clientEndpoints: [SocketEndpoint] {
+        listenAddresses.isEmpty ? [address.client] : listenAddresses.compactMap(clientEndpoint)
+    }
+
+    private func clientEndpoint(_ text: String) -> SocketEndpoint? {
+        if text.count(where: { $0 == ":" }) > 1, !text.hasPrefix("[") { return clientEndpoint("[\(text)]") }
+        return SocketEndpoint(
+            parsing: text.contains(":") && !text.hasSuffix("]") ? text : "\(text):\(address.client.port)")
+    }
+
     /// Returns the configuration when every value is in its range.
     public func validated() throws(ConfigurationError) -> NodeConfiguration {
         func check(_ holds: Bool, _ key: String, _ problem: String, _ fix: String) throws(ConfigurationError) {
@@ -186,7 +198,7 @@ public struct NodeConfiguration: Sendable {
             [1, 3, 5, 7].contains(replicas), "cluster.replicas", "\(replicas) is not 1, 3, 5 or 7",
             "an odd number tolerates as many lost nodes as the next even one")
         try check(
-            replicas <= max(nodes.count, founders?.count ?? 0), "cluster.replicas",
+            replicas <= nodes.count || founders != nil, "cluster.replicas",
             "\(replicas) replicas do not fit on \(nodes.count) nodes",
             "lower it, or add nodes")
         try check(
@@ -233,6 +245,12 @@ public struct NodeConfiguration: Sendable {
         try check(
             (1...86_400).contains(expirySleepSeconds), "storage.ttl-sleep-seconds",
             "\(expirySleepSeconds) is not in 1...86400", "leave it out")
+        for text in listenAddresses {
+            try check(clientEndpoint(text) != nil, "node.listen", "'\(text)' is no address", "write HOST or HOST:PORT")
+        }
+        try check(
+            Logger.Level(rawValue: logLevel) != nil, "log.level", "'\(logLevel)' is no level",
+            "write one of \(Logger.Level.allCases.map(\.rawValue).joined(separator: ", "))")
         return self
     }
 
@@ -255,6 +273,12 @@ public struct ConfigurationError: Error, Hashable, Sendable, CustomStringConvert
         self.key = key
         self.problem = problem
         self.fix = fix
+    }
+
+    static func removed(_ node: NodeID) -> ConfigurationError {
+        ConfigurationError(
+            key: "node.data", problem: "node \(node.rawValue) was removed from the cluster",
+            fix: "to use its machine again, run 'cairn node add' with an empty folder")
     }
 
     public var description: String {

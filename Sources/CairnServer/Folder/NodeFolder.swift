@@ -5,6 +5,9 @@ public import CairnSharding
 /// A data folder made for a node that joins a running cluster: all that it has to know is in it, so that `cairn serve
 /// --data DIR` needs no configuration.
 public enum NodeFolder {
+    /// What a node makes in its folder; the identity last, which says whose the rest is.
+    static let ownNames = ["groups", "raft", "spill", "keyring", "layout", "LOCK", "NODE_ID"]
+
     /// Makes the folder of a node that the cluster has taken in.
     ///
     /// - Parameters:
@@ -20,6 +23,8 @@ public enum NodeFolder {
             cluster: cluster, node: node, groups: layout.dataGroups.count, replicas: layout.replicas,
             founders: layout.founders)
         identity.life = life
+        // The cluster's number of replicas may have changed since an earlier try.
+        if let earlier = try NodeIdentity.read(in: directory, fileSystem) { identity.replicas = earlier.replicas }
         guard try identity.claim(directory, fileSystem).life == life else {
             throw ConfigurationError(
                 key: "node.data",
@@ -32,8 +37,39 @@ public enum NodeFolder {
     /// Whether a node may join with this folder: it is not there, it is empty, or it was made for a joining node before.
     public static func mayJoin(with directory: String) throws -> Bool {
         let fileSystem = PosixFileSystem()
-        return try !fileSystem.exists(directory) || fileSystem.list(directory).isEmpty
+        return try !fileSystem.exists(directory) || fileSystem.list(directory).allSatisfy(isNoData)
             || configuration(of: directory) != nil
+    }
+
+    private static func isNoData(_ name: String) -> Bool {
+        name == "lost+found" || name == "LOCK" || name.hasPrefix("set-aside-")
+    }
+
+    /// The node that a folder belongs to; nil for none.
+    public static func owner(of directory: String) throws -> NodeID? {
+        try NodeIdentity.read(in: directory, PosixFileSystem())?.node
+    }
+
+    /// Makes the folder if it is missing, and sees that a file can be made in it and that no node runs there.
+    public static func checkUsable(_ directory: String) throws {
+        try PosixFileSystem().createDirectory(directory)
+        try PosixFileSystem().lock("\(directory)/LOCK").release()
+    }
+
+    /// Moves what a node has left in a folder into a new one within it. Deletes nothing, and may be repeated.
+    ///
+    /// - Returns: where it is now; nil when the folder is no node's.
+    public static func setAside(in directory: String) throws -> String? {
+        let fileSystem = PosixFileSystem()
+        guard let node = try owner(of: directory) else { return nil }
+        let aside = "\(directory)/set-aside-node-\(node.rawValue)"
+        try fileSystem.createDirectory(aside)
+        for name in ownNames where try name != "LOCK" && fileSystem.exists("\(directory)/\(name)") {
+            try fileSystem.rename("\(directory)/\(name)", to: "\(aside)/\(name)")
+            try fileSystem.synchronizeDirectory(aside)
+            try fileSystem.synchronizeDirectory(directory)
+        }
+        return aside
     }
 
     /// The configuration that a folder holds by itself: who the node is, and the cluster as it was last seen; nil when it does
@@ -43,6 +79,7 @@ public enum NodeFolder {
         guard let identity = try NodeIdentity.read(in: directory, fileSystem),
             let layout = try StoredLayout.read(in: directory, fileSystem)
         else { return nil }
+        if layout.hasRemoved(identity.node) { throw ConfigurationError.removed(identity.node) }
         var result = NodeConfiguration(standaloneIn: directory)
         result.node = identity.node
         result.clusterName = identity.cluster

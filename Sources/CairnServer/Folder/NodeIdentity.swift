@@ -17,6 +17,8 @@ struct NodeIdentity: Hashable, Sendable {
     var folder: UInt64 = 0
     /// The folders that the peers came with; see ``PeerAcquaintances``.
     var acquaintances: [NodeID: UInt64] = [:]
+    /// The version of the collation rules that all nodes had when they were last heard; nil when they differed.
+    var sharedRules: String?
 
     init(cluster: String, node: NodeID, groups: Int, replicas: Int, founders: [NodeID]) {
         self.cluster = cluster
@@ -49,6 +51,7 @@ struct NodeIdentity: Hashable, Sendable {
             "folder": .int64(Int64(bitPattern: folder)), "acquaintances": .array(BSONArray(acquaintances)),
         ]
         if life != .first { document.append("life", .document(life.document)) }
+        if let sharedRules { document.append("rules", .text(sharedRules)) }
         return document
     }
 
@@ -76,6 +79,7 @@ struct NodeIdentity: Hashable, Sendable {
             }
             identity.life = life
         }
+        identity.sharedRules = known["rules"]?.stringValue
         identity.folder = UInt64(bitPattern: known["folder"]?.int64Exactly ?? 0)
         for case .document(let acquaintance) in known["acquaintances"]?.asArray ?? [] {
             guard let node = acquaintance["node"]?.int64Exactly, let folder = acquaintance["folder"]?.int64Exactly
@@ -117,7 +121,9 @@ struct NodeIdentity: Hashable, Sendable {
             guard was != now else { return }
             throw ConfigurationError(
                 key: "node.data", problem: "\(directory) was made with \(name) \(was), not \(now)",
-                fix: "name the folder of this node, or set the configuration back")
+                fix: name == "replicas"
+                    ? "set the configuration back, and change the number with 'cairn cluster replicas'"
+                    : "name the folder of this node, or set the configuration back")
         }
         try check("cluster", cluster, wanted.cluster)
         try check("node", node.rawValue, wanted.node.rawValue)

@@ -20,6 +20,21 @@ final class PeerAcquaintances: Sendable {
         self.fileSystem = fileSystem
     }
 
+    /// Whether a node has run with some folder, as far as this one has seen.
+    func knows(_ node: NodeID) -> Bool { identity.withLock { $0.node == node || $0.acquaintances[node] != nil } }
+
+    var sharedRules: String? { identity.withLock { $0.sharedRules } }
+
+    /// A change takes a sync. One that cannot be written is not made, and the next call tries again.
+    func remember(sharedRules: String?) {
+        identity.withLock { identity in
+            guard identity.sharedRules != sharedRules else { return }
+            var next = identity
+            next.sharedRules = sharedRules
+            if (try? next.write(in: directory, fileSystem)) != nil { identity = next }
+        }
+    }
+
     /// Lets a peer in, or says why not. A member of the cluster that is new is written down first, which takes a sync.
     func admit(_ peer: NodeID, folder: UInt64, isMember: Bool) throws(LinkRefusal) {
         let failure: LinkRefusal? = identity.withLock { identity in
@@ -27,8 +42,8 @@ final class PeerAcquaintances: Sendable {
                 guard known != folder else { return nil }
                 return LinkRefusal(
                     reason:
-                        "it comes with another data folder than before, so what it had promised is lost: let it join as a new "
-                        + "node (cairn node add), and drain and remove node \(peer.rawValue)",
+                        "it comes with another data folder than before, so what it had promised is lost: bring it back "
+                        + "with 'cairn node rejoin \(peer.rawValue) --data DIR ADDRESS'",
                     callerMustEnd: true)
             }
             guard isMember else { return nil }

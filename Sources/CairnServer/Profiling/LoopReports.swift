@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnFiles
 import CairnQuery
 import CairnSharding
 
@@ -9,6 +10,20 @@ final class LoopReports: NodeReports {
     init(_ loop: NodeLoop) { self.loop = loop }
 
     var host: String { "\(loop.shared.configuration.address.client)" }
+
+    var clusterID: ObjectID {
+        ObjectID(high: XXH64.hash(Array(loop.shared.configuration.clusterName.utf8)), low: 0)
+    }
+
+    var diskUsage: (used: UInt64, total: UInt64)? {
+        try? PosixFileSystem().usage(at: loop.shared.configuration.dataDirectory)
+    }
+
+    func latencies(of namespace: String, _ detail: PipelineReport.Latency) async -> Document {
+        var use = CollectionUses.Use()
+        for loop in await loop.siblings { use.add(await loop.collectionUses[namespace]) }
+        return use.latencies(withHistograms: detail == .histograms)
+    }
 
     func profile(of database: String) -> [Document] { loop.shared.profiler.records(of: database) }
 

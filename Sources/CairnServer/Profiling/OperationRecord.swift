@@ -85,7 +85,7 @@ enum OperationRecord {
         if command == "update" || command == "delete",
             let statements = body[command + "s"]?.asArray, let only = statements[0]?.asDocument, statements[1] == nil
         {
-            body = only
+            body = body["comment"].map { only.appending("comment", $0) } ?? only
         }
         guard body.byteCount > commandBytesMax else { return body }
         var shown: Document = ["$truncated": .string(BSONString(ExtendedJSON.beginning(of: body, bytesMax: 1_000)))]
@@ -122,6 +122,9 @@ enum PlanSummary {
         switch document["stage"]?.stringValue {
         case let stage? where ["COLLSCAN", "IDHACK", "EOF", "RECORD_STORE_COUNT"].contains(stage):
             add(stage, to: &found)
+        case let stage? where stage.hasPrefix("EXPRESS_"):
+            let scan = "EXPRESS_IXSCAN \(document["keyPattern"]?.stringValue ?? "")"
+            add(stage == "EXPRESS_IXSCAN" ? scan : "\(scan),\(stage)", to: &found)
         case let stage? where ["IXSCAN", "COUNT_SCAN", "DISTINCT_SCAN"].contains(stage):
             let key = document["keyPattern"]?.asDocument ?? Document()
             let parts = key.map { element -> String in

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnQuery
 import CairnWire
 
 /// A client's message, taken out of whichever envelope it came in. An object, because it goes through many hands and
@@ -9,6 +10,8 @@ final class ClientRequest: Sendable {
     let body: Document
     let sequences: [OpMsg.Sequence]
     let envelope: ClientEnvelope
+    /// See ``UnreadableDocuments``.
+    let unreadable: [Int: QueryError]
 
     /// - Parameters:
     ///   - bytes: the message, unpacked.
@@ -24,9 +27,11 @@ final class ClientRequest: Sendable {
             }
             body = query.command
             sequences = []
+            unreadable = [:]
             database = commandDatabase
         } else {
-            let message = try OpMsg(parsing: bytes)
+            let (message, refused) = try UnreadableDocuments.parse(bytes)
+            unreadable = refused
             body = message.body
             sequences = message.sequences
             database = body["$db"]?.stringValue ?? "admin"
@@ -39,6 +44,7 @@ final class ClientRequest: Sendable {
         name = other.name
         database = other.database
         sequences = other.sequences
+        unreadable = other.unreadable
         envelope = other.envelope
         self.body = body
     }

@@ -46,7 +46,7 @@ extension NodeLoop {
         if let plan, reply["ok"]?.isTruthy == true {
             return plan.amend(reply, isRetryableWrite: isRetryableWrite)
         }
-        return isRetryableWrite ? ErrorLabels.label(reply, isRetryableWrite: true) : reply
+        return reply
     }
 
     private func carryOut(
@@ -54,13 +54,14 @@ extension NodeLoop {
     ) async -> Document {
         switch command.action {
         case .routed:
-            let routed: ClientCommand
+            var routed: ClientCommand
             do throws(QueryError) {
                 routed = try ClientCommand(
                     body: request.body, sequences: request.sequences.map { ($0.name, $0.documents) })
             } catch {
                 return Router.errorReply(error)
             }
+            routed.unreadable = request.unreadable
             let reply = await route(routed)
             if case .int32(let count)? = reply["n"] { connection.lastWriteCount = count }
             return reply

@@ -33,6 +33,8 @@ extension NodeLoop {
     /// Takes one message of a client. Messages of a connection are answered in order, one at a time.
     func receive(_ message: ArraySlice<UInt8>, on id: ConnectionID) {
         guard let connection = connections[id], !connection.isEnding else { return }
+        traffic.requests += 1
+        traffic.bytesIn += message.count
         if connection.waiting.isEmpty, connection.isReady, !connection.isTurnOver,
             !clock.turns.isOverdue(now: clock.nanoseconds)
         {
@@ -203,6 +205,7 @@ extension NodeLoop {
             reply = await run(request, withRoomFor: size, since: now, on: connection, reserved: &reserved)
         }
         if let reply {
+            traffic.note(reply, to: request.name)
             // A connection may have ended while it was answered.
             if connection.isClosed {
                 await closeCursor(in: reply, of: request)
@@ -228,6 +231,7 @@ extension NodeLoop {
     /// worth one: a client that waited for the end would have nothing to do, and nothing to ask, meanwhile.
     func write(_ bytes: [UInt8], to connection: ClientConnection) {
         if bytes.count > LargeMessages.byteCount { return write(ClientConnection.pieces(of: bytes), to: connection) }
+        traffic.bytesOut += bytes.count
         let isFirst = connection.outgoing.readableBytes == 0
         connection.append(bytes)
         if bytes.count >= ClientConnection.bytesAtOnce
@@ -244,6 +248,7 @@ extension NodeLoop {
 
     /// Writes a long answer, which is in pieces already.
     func write(_ pieces: [ByteBuffer], to connection: ClientConnection) {
+        traffic.bytesOut += pieces.reduce(0) { $0 + $1.readableBytes }
         connection.send(pieces)
         if !connection.isWritable { noteUnsent(of: connection) }
     }

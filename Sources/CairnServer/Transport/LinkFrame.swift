@@ -15,7 +15,7 @@ enum LinkFrameKind: UInt8, Sendable {
     case response = 5
     /// Asks whether the other end is still there.
     case ping = 6
-    /// It is.
+    /// It is. Says what the node can do: ``LongCalls/takesPieces``, then the version of its collation rules.
     case pong = 7
     /// Why the caller is turned away, before the connection is closed: whether it must end (u8), and a sentence.
     case refusal = 8

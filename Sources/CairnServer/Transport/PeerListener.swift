@@ -1,4 +1,5 @@
 import CairnDatabase
+import CairnQuery
 import CairnRaft
 import Logging
 import NIOCore
@@ -9,6 +10,7 @@ import NIOPosix
 protocol PeerInbox: Sendable {
     /// Whether the cluster has a node of that number, as far as is known here.
     func isMember(_ node: NodeID) -> Bool
+    func wasRemoved(_ node: NodeID) -> Bool
     /// The newest layout that a peer has heard of, as a document.
     ///
     /// - Throws: ``LinkRefusal`` when it is none.
@@ -81,6 +83,10 @@ private final class IncomingPeer {
                     reason: "it looks for node \(hello.receiver), and this is node \(listener.node.rawValue)")
             }
             let node = NodeID(rawValue: hello.sender)
+            if listener.inbox.wasRemoved(node) {
+                let removed = ConfigurationError.removed(node)
+                throw LinkRefusal(reason: "\(removed.problem); \(removed.fix)", callerMustEnd: true)
+            }
             try listener.acquaintances.admit(
                 node, folder: hello.folder, isMember: listener.inbox.isMember(node))
             caller = (node, hello.purpose)
@@ -114,7 +120,7 @@ private final class IncomingPeer {
             longAnswers.learn(from: frame)
             guard !listener.barrier.stopsSending(to: caller.node) else { return }
             var buffer = channel.allocator.buffer(capacity: LinkFrame.headerByteCount)
-            LinkFrame.append(kind: .pong, payload: LongCalls.takesPieces, to: &buffer)
+            LinkFrame.append(kind: .pong, payload: LongCalls.takesPieces + Collation.rulesVersion.utf8, to: &buffer)
             channel.writeAndFlush(buffer, promise: nil)
         case .layout:
             try listener.inbox.learnLayout(Array(frame.payload.readableBytesView)[...], from: caller.node)

@@ -15,6 +15,7 @@ extension Router {
         placement: CollectionDescriptor.Placement = .spread, chunks: [Chunk]? = nil,
         state: CatalogEntry.State = .ready, deadline: UInt64
     ) async throws(QueryError) -> CollectionDescriptor? {
+        try await checkCase(ofDatabase: namespace.database, deadline: deadline)
         let id = try await nextCollectionID(deadline: deadline)
         var uuid: [UInt8] = []
         for _ in 0..<2 {
@@ -24,10 +25,15 @@ extension Router {
         // Version 4, variant 1, of RFC 9562.
         uuid[6] = uuid[6] & 0x0F | 0x40
         uuid[8] = uuid[8] & 0x3F | 0x80
-        let descriptor = CollectionDescriptor(
+        var descriptor = CollectionDescriptor(
             id: id, uuid: uuid, database: namespace.database, name: namespace.collection, options: options,
             indexes: indexes, placement: placement, isClustered: true,
             chunks: chunks ?? self.chunks(for: placement, of: id, namespace.database, options))
+        if descriptor.lacksCollatedID, let collation = options["collation"]?.asDocument,
+            let version = try await sharedRules(storing: [collation], deadline: deadline)
+        {
+            descriptor.addCollatedID(collations: version)
+        }
         let entry = CatalogEntry(descriptor, state: state, since: clock.wallMilliseconds)
         guard try await addCatalogEntry(entry, deadline: deadline) else { return nil }
         if !descriptor.isView { shardMap.remember(descriptor, as: namespace) }

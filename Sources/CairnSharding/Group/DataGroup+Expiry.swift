@@ -13,8 +13,16 @@ extension DataGroup {
         var steps: [(collection: CollectionID, epoch: UInt64, index: IndexID, afterSeconds: Int64)] = []
         /// Whether a step has no answer yet.
         var isUnderWay = false
+        /// In the place of ``DataGroupOptions/expirySleepMilliseconds``.
+        var sleepMilliseconds: Int64?
         /// The documents that passes have deleted since the replica was opened.
         var deleted: Int64 = 0
+    }
+
+    /// Changes the time between two passes, the one that is being waited for included.
+    public func setExpirySleep(seconds: Int) {
+        expiry.sleepMilliseconds = Int64(seconds) * 1_000
+        expiry.startsAt = min(expiry.startsAt, clock.nanoseconds + UInt64(seconds) * 1_000_000_000)
     }
 
     /// Begins a pass when it is time; to be called about once a second.
@@ -25,7 +33,8 @@ extension DataGroup {
         }
         let now = clock.nanoseconds
         if expiry.steps.isEmpty, now >= expiry.startsAt {
-            expiry.startsAt = now &+ UInt64(max(0, options.expirySleepMilliseconds)) * 1_000_000
+            expiry.startsAt =
+                now &+ UInt64(max(0, expiry.sleepMilliseconds ?? options.expirySleepMilliseconds)) * 1_000_000
             expiry.steps = database.expiringIndexes
         }
         runExpiryStep()

@@ -32,6 +32,8 @@ public final class DataGroup {
     public let node: NodeID
     public let directory: String
     public let options: DataGroupOptions
+    /// Whether all nodes have this one's rules for indexes, as its owner knows. Routers ask the meta group.
+    public var nodesShareRules = true
     /// The replica's database; for `inspect`, metrics and tests. Writes go through ``execute(_:completion:)``.
     public let database: GroupDatabase
     /// Why the tablet could not be opened; nil if it could.

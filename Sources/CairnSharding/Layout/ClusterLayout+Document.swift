@@ -4,13 +4,15 @@ import CairnReplication
 
 extension ClusterLayout {
     /// The layout as the meta group stores it and as nodes and routing clients ask for it: `{_id: "layout", version, replicas,
-    /// nextNode, nodes: [{id, client, peer, http, state}], groups: [{id, voters, preferredLeader, founders}]}`.
+    /// nextNode, nodes: [{id, client, peer, http, state, awaited}], groups: [{id, voters, preferredLeader, founders}],
+    /// replicasSet}`.
     public var document: Document {
         func list(_ nodes: [NodeID]) -> Value { .array(BSONArray(nodes.map { .int64(Int64($0.rawValue)) })) }
         let nodes = nodes.map { node -> Value in
             [
                 "id": .int64(Int64(node.id.rawValue)), "client": .text(node.clientAddress),
                 "peer": .text(node.peerAddress), "http": .text(node.httpAddress), "state": .text(node.state.rawValue),
+                "awaited": .bool(node.isAwaited),
             ]
         }
         let groups = groups.map { group -> Value in
@@ -22,7 +24,7 @@ extension ClusterLayout {
         return [
             "_id": "layout", "version": .int64(Int64(version)), "replicas": .int64(Int64(replicas)),
             "nextNode": .int64(Int64(nextNode)), "nodes": .array(BSONArray(nodes)),
-            "groups": .array(BSONArray(groups)),
+            "groups": .array(BSONArray(groups)), "replicasSet": .bool(isReplicaCountSet),
         ]
     }
 
@@ -42,6 +44,7 @@ extension ClusterLayout {
                 NodeDescription(
                     id: NodeID(rawValue: id), clientAddress: client, peerAddress: peer, httpAddress: http, state: state)
             )
+            readNodes[readNodes.count - 1].isAwaited = node["awaited"]?.asBool ?? false
         }
         var readGroups: [GroupDescription] = []
         for case .document(let group) in groups {
@@ -59,6 +62,7 @@ extension ClusterLayout {
             readNodes.allSatisfy({ $0.id.rawValue < nextNode })
         else { return nil }
         self.init(nodes: readNodes, groups: readGroups, version: version, replicas: replicas, nextNode: nextNode)
+        isReplicaCountSet = document["replicasSet"]?.asBool ?? false
     }
 
     private static func number(_ value: Value?) -> UInt64? { value?.int64Exactly.flatMap { UInt64(exactly: $0) } }

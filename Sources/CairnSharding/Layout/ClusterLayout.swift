@@ -20,6 +20,8 @@ public struct NodeDescription: Hashable, Sendable {
     /// Where operators look.
     public var httpAddress: String
     public var state: State
+    /// Whether it was added and has not answered yet. It counts as lost until it does, so it holds nothing.
+    public var isAwaited = false
 
     public init(
         id: NodeID, clientAddress: String, peerAddress: String, httpAddress: String, state: State = .active
@@ -62,7 +64,9 @@ public struct ClusterLayout: Hashable, Sendable {
     public internal(set) var nodes: [NodeDescription]
     public internal(set) var groups: [GroupDescription]
     /// Replicas that each group is to have.
-    public let replicas: Int
+    public internal(set) var replicas: Int
+    /// Whether ``replicas`` was set while the cluster ran.
+    var isReplicaCountSet = false
     /// The number of the next node that joins. Numbers are never given twice: a replica that lost its disk must not be taken
     /// for the one that promised something.
     public internal(set) var nextNode: UInt64
@@ -99,6 +103,14 @@ public struct ClusterLayout: Hashable, Sendable {
         }
         return ClusterLayout(nodes: nodes, groups: groups, replicas: replicas)
     }
+
+    /// Whether it began as one node and nobody has said how many replicas it is to have: then it takes three.
+    public var awaitsThirdNode: Bool {
+        replicas == 1 && !isReplicaCountSet && Set(groups.flatMap(\.founders)).count == 1
+    }
+
+    /// Whether a node of that number was in the cluster and is no longer.
+    public func hasRemoved(_ id: NodeID) -> Bool { version > 0 && id.rawValue < nextNode && node(id) == nil }
 
     public func node(_ id: NodeID) -> NodeDescription? {
         nodes.first { $0.id == id }

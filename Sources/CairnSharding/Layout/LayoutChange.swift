@@ -6,7 +6,12 @@ public import CairnReplication
 public enum LayoutChange: Hashable, Sendable {
     /// Takes a node in, under the next number. One with the same peer address is taken to be the same node, so that the
     /// request may be repeated.
-    case add(clientAddress: String, peerAddress: String, httpAddress: String)
+    /// One that `isAwaited` gets its replicas when it first answers.
+    case add(clientAddress: String, peerAddress: String, httpAddress: String, isAwaited: Bool = false)
+    /// Gives a node that has lost its disk the next number, with the same addresses and replicas.
+    case renew(NodeID)
+    /// Gives every group so many replicas.
+    case replicas(Int)
     /// Moves all replicas and leaders away from the node.
     case drain(NodeID)
     /// Gives a draining node replicas again.
@@ -28,16 +33,36 @@ extension ClusterLayout {
     public func applying(_ change: LayoutChange) throws(QueryError) -> ClusterLayout {
         var next = self
         switch change {
-        case .add(let client, let peer, let http):
+        case .add(let client, let peer, let http, let isAwaited):
             guard !nodes.contains(where: { $0.peerAddress == peer }) else { return self }
             for address in [client, peer, http] where nodes.contains(where: { $0.uses(address) }) {
                 throw QueryError(.illegalOperation, "the address \(address) belongs to another node of the cluster")
             }
             next.nodes.append(
                 NodeDescription(
-                    id: NodeID(rawValue: nextNode), clientAddress: client, peerAddress: peer, httpAddress: http))
+                    id: NodeID(rawValue: nextNode), clientAddress: client, peerAddress: peer, httpAddress: http,
+                    state: isAwaited ? .lost : .active))
+            next.nodes[next.nodes.count - 1].isAwaited = isAwaited
             next.nextNode += 1
-        case .drain(let id): try next.set(.draining, of: id, only: nil)
+        case .renew(let id): try next.renew(id)
+        case .replicas(let count):
+            guard [1, 3, 5, 7].contains(count) else { throw QueryError(.badValue, "\(count) is not 1, 3, 5 or 7") }
+            let active = nodes.count { $0.state == .active }
+            guard count <= active else {
+                throw QueryError(
+                    .illegalOperation,
+                    "\(count) replicas need \(count) active nodes, and there are \(active): add some first")
+            }
+            next.replicas = count
+            next.isReplicaCountSet = true
+        case .drain(let id):
+            try next.set(.draining, of: id, only: nil)
+            // Who adds a node and drains another at once counts on the new one.
+            for node in next.nodes.reversed() where node.isAwaited {
+                if next.nodes.count(where: { $0.state == .active }) < replicas {
+                    try next.set(.active, of: node.id, only: nil)
+                }
+            }
         case .activate(let id): try next.set(.active, of: id, only: nil)
         // An operator's word stands above what was observed.
         case .markLost(let id): try next.set(.lost, of: id, only: .active)
@@ -48,7 +73,8 @@ extension ClusterLayout {
             }
             next.nodes.removeAll { $0.id == id }
         case .replace(let old, let new):
-            let target = try known(new)
+            if try known(new).isAwaited { try next.set(.active, of: new, only: nil) }
+            let target = try next.known(new)
             _ = try known(old)
             guard old != new else { throw QueryError(.badValue, "a node cannot replace itself") }
             guard target.state == .active else {
@@ -72,7 +98,7 @@ extension ClusterLayout {
         // After a recovery there are fewer than it takes, and nodes may join one by one.
         let before = nodes.count { $0.state == .active }
         let active = next.nodes.count { $0.state == .active }
-        guard active >= min(replicas, before) else {
+        guard active >= min(next.replicas, before) else {
             throw QueryError(
                 .illegalOperation,
                 "\(replicas) replicas of each group need \(replicas) nodes, and \(active) would be left: add a node first"
@@ -81,6 +107,22 @@ extension ClusterLayout {
         next.place()
         next.version += 1
         return next
+    }
+
+    private mutating func renew(_ old: NodeID) throws(QueryError) {
+        var node = try known(old)
+        if let group = groups.first(where: { $0.voters.contains(old) && $0.voters.count < 3 }) {
+            throw QueryError(
+                .illegalOperation,
+                "group \(group.id.rawValue) has no majority without node \(old.rawValue): see 'cairn recover --help'")
+        }
+        node.id = NodeID(rawValue: nextNode)
+        nextNode += 1
+        nodes = nodes.filter { $0.id != old } + [node]
+        for position in groups.indices {
+            groups[position].voters = groups[position].voters.map { $0 == old ? node.id : $0 }
+            if groups[position].preferredLeader == old { groups[position].preferredLeader = node.id }
+        }
     }
 
     private mutating func setLeader(_ node: NodeID, of group: GroupID) throws(QueryError) {
@@ -115,6 +157,7 @@ extension ClusterLayout {
         let position = nodes.firstIndex { $0.id == id }!
         guard former == nil || nodes[position].state == former else { return }
         nodes[position].state = state
+        nodes[position].isAwaited = false
     }
 }
 

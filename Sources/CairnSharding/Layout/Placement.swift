@@ -20,6 +20,13 @@ extension ClusterLayout {
             for voter in groups[position].voters { load[voter]! += 1 }
         }
         for position in groups.indices {
+            while groups[position].voters.count > replicas,
+                let fullest = groups[position].voters.filter({ $0 != groups[position].preferredLeader })
+                    .max(by: { load[$0, default: 0] < load[$1, default: 0] })
+            {
+                groups[position].voters.removeAll { $0 == fullest }
+                load[fullest, default: 0] -= 1
+            }
             while groups[position].voters.count < replicas {
                 let candidates = active.filter { !groups[position].voters.contains($0) }
                 let target = candidates.min { (load[$0]!, $0) < (load[$1]!, $1) }!

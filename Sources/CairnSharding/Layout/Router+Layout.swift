@@ -60,6 +60,17 @@ extension Router {
         return found
     }
 
+    /// How far the leaders of these groups have applied their logs; a group whose leader does not answer is left out.
+    public func appliedIndexes(of groups: [GroupID], deadline: UInt64) async -> [GroupID: LogIndex] {
+        let questions = groups.map { Question($0, GroupRequest(.members, collection: .system)) }
+        var found: [GroupID: LogIndex] = [:]
+        for case (let group, .success(let reply)) in zip(groups, await ask(questions, deadline: deadline)) {
+            // Earlier builds do not say.
+            found[group] = LogIndex(rawValue: UInt64(clamping: reply.body["applied"]?.int64Exactly ?? 0))
+        }
+        return found
+    }
+
     /// Forgets a node that holds no replica any more.
     public func removeNode(_ node: NodeID, deadline: UInt64) async throws(QueryError) -> ClusterLayout {
         let held = try await groups(on: node, deadline: deadline)

@@ -74,6 +74,7 @@ extension Router {
         if let output = pipeline.output {
             return try await write(cursor, to: output, for: command)
         }
+        cursor.leftByLimit = .max
         return try await firstReply(
             cursor, batchSize: firstBatchSize(arguments.batchSize), isSingleBatch: false, deadline: deadline)
     }

@@ -89,6 +89,7 @@ struct BulkOperation: Hashable {
 struct BulkRequest {
     private static let fields: Set<String> = [
         "bulkWrite", "ops", "nsInfo", "ordered", "errorsOnly", "bypassDocumentValidation", "let", "comment", "cursor",
+        "bypassEmptyTsReplacement",
         "stmtId", "stmtIds", "$db", "lsid", "txnNumber", "$clusterTime", "writeConcern", "readConcern", "maxTimeMS",
         "$readPreference", "apiVersion", "apiStrict", "apiDeprecationErrors",
     ]
@@ -98,7 +99,7 @@ struct BulkRequest {
     let statementIDs: [Int32]
     let isOrdered: Bool
     let onlyErrors: Bool
-    let bypassesValidation: Bool
+    private(set) var options: WriteOptions
 
     init(_ command: ClientCommand) throws(QueryError) {
         for element in command.body where !Self.fields.contains(element.name.string) {
@@ -146,7 +147,8 @@ struct BulkRequest {
         statementIDs = try Router.statementIDs(of: command, count: operations.count)
         isOrdered = command.body.flag("ordered") ?? true
         onlyErrors = command.body.flag("errorsOnly") ?? false
-        bypassesValidation = command.body.flag("bypassDocumentValidation") ?? false
+        options = WriteOptions(command.body)
+        options.wantsEach = true
     }
 
     private static func list(_ name: String, of command: ClientCommand) throws(QueryError) -> [Document] {

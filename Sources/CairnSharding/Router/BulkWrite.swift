@@ -63,7 +63,7 @@ private final class BulkWriter {
         self.request = request
         self.session = session
         self.variables = variables
-        options = WriteOptions(bypassesValidation: request.bypassesValidation, wantsEach: true)
+        options = request.options
         self.deadline = deadline
     }
 
@@ -97,7 +97,7 @@ private final class BulkWriter {
         let stamp = session ?? router.takeSession()
         defer { if session == nil { router.giveBack(stamp) } }
         var batch = try await router.insertBatch(
-            operations.map(\.statement), statementIDs: operations.map { request.statementIDs[$0.index] })
+            operations.map(\.statement), statementIDs: operations.map { request.statementIDs[$0.index] }, options)
         batch.part = request.part(of: operations[0])
         let writer = InsertWriter(
             router: router, namespace: request.namespaces[operations[0].namespace], batch: batch, stamp: stamp,

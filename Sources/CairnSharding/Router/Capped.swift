@@ -80,7 +80,10 @@ extension Router {
                 let reply = try await insert(
                     ClientCommand(
                         name: "insert", database: target.database,
-                        body: ["insert": .string(BSONString(target.collection)), "bypassDocumentValidation": true],
+                        body: [
+                            "insert": .string(BSONString(target.collection)), "bypassDocumentValidation": true,
+                            "bypassEmptyTsReplacement": true,
+                        ],
                         sequences: [("documents", batch)],
                         deadline: clock.nanoseconds + options.commandNanoseconds))
                 if let error = try firstWriteError(reply) { throw error }

@@ -12,6 +12,8 @@ public struct ClientCommand: Sendable {
     public var sequences: [(name: String, documents: [Document])]
     /// `lsid` and `txnNumber`, when the driver numbered a write so that it may be repeated.
     public var session: SessionStamp?
+    /// The documents of an insert that cannot be read, by their places, in which empty ones stand.
+    public var unreadable: [Int: QueryError] = [:]
     /// The stamp of an earlier try whose client numbered nothing; see ``Router/SingleOutcome/startOver(_:)``.
     var routersStamp: SessionStamp?
     /// When to give up, by ``RouterClock/nanoseconds``; nil means the router's usual time from now.
@@ -47,6 +49,12 @@ public struct ClientCommand: Sendable {
         self.init(
             name: first.name.string, database: database, body: body, sequences: sequences,
             session: try ClientCommand.session(in: body), deadline: deadline)
+    }
+
+    /// - Throws: code 72 when a driver has numbered a statement about many documents.
+    func refuseNumber(for what: String) throws(QueryError) {
+        guard body["txnNumber"] != nil else { return }
+        throw QueryError(.invalidOptions, "Cannot use (or request) retryable writes with \(what)")
     }
 
     /// The stamp of a write that may be repeated; nil for commands that are not numbered.

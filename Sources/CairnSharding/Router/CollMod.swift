@@ -155,6 +155,7 @@ private struct IndexChange {
         }
         let found = descriptor.indexes.indices.filter { position in
             let index = descriptor.indexes[position]
+            if index.isInternal { return false }
             if let name { return index.name == name }
             return keyPattern.map { Value.document($0) == .document(index.key) } ?? false
         }

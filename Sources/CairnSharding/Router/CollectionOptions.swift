@@ -68,7 +68,8 @@ struct CollectionOptions {
             _ = try Filter(parsing: validator, context: context)
         }
         switch try document.string("placement") {
-        case nil: placement = limits == nil ? .spread : .single
+        // Only one group can keep `_id`s unique under a collation.
+        case nil: placement = limits == nil && document["collation"] == nil ? .spread : .single
         case "single": placement = .single
         case "spread":
             guard limits == nil else {

@@ -44,7 +44,8 @@ extension Router {
         guard let dropped = try await dropCollection(namespace, deadline: command.deadline!) else { return Router.done }
         if dropped.isView { return ["ns": .string(BSONString(namespace.description)), "ok": 1.0] }
         return [
-            "nIndexesWas": .int32(Int32(dropped.indexes.count + 1)), "ns": .string(BSONString(namespace.description)),
+            "nIndexesWas": .int32(Int32(dropped.clientIndexes.count + 1)),
+            "ns": .string(BSONString(namespace.description)),
             "ok": 1.0,
         ]
     }
@@ -106,6 +107,7 @@ extension Router {
             try await replaceCollection(from, over: to, deadline: deadline)
             return Router.done
         }
+        try await checkCase(ofDatabase: to.database, deadline: deadline)
         var retries = StaleRetries()
         while let current = try await changeable(from, deadline: deadline) {
             var renamed = current
@@ -172,7 +174,8 @@ extension Router {
     /// The index that every collection has, as `listIndexes` shows it.
     static func idIndex(of descriptor: CollectionDescriptor) -> Document {
         guard var index = descriptor.options["clusteredIndex"]?.asDocument else {
-            return ["v": 2, "key": ["_id": 1], "name": "_id_"]
+            let plain: Document = ["v": 2, "key": ["_id": 1], "name": "_id_"]
+            return descriptor.idCollation.map { plain.appending("collation", .document($0)) } ?? plain
         }
         index.set("clustered", true)
         if let seconds = descriptor.options["expireAfterSeconds"] { index.set("expireAfterSeconds", seconds) }

@@ -38,6 +38,7 @@ extension Router {
                 throw QueryError(
                     .failedToParse, "The limit field in delete objects must be 0 or 1. Got \(limit)")
             }
+            if limit == 0 { try command.refuseNumber(for: "limit=0") }
             statements.append(
                 WriteStatement(
                     index: index, id: ids[index], document: document, filter: filter, isMulti: limit == 0,

@@ -40,6 +40,6 @@ extension Router {
     }
 
     private static var distinctTooBig: QueryError {
-        QueryError(.bsonObjectTooLarge, "distinct too big, 16mb cap")
+        QueryError(ErrorCode(17217), "distinct too big, 16mb cap")
     }
 }

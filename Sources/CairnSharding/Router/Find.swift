@@ -78,6 +78,7 @@ extension Router {
     private func replyOrFail(
         _ cursor: RouterCursor, _ query: FindArguments, deadline: UInt64
     ) async throws(CommandFailure) -> Document {
+        cursor.leftByLimit = query.documentsMax
         do throws(QueryError) {
             return try await firstReply(
                 cursor, batchSize: firstBatchSize(query.batchSize), isSingleBatch: query.isSingleBatch,
@@ -101,7 +102,7 @@ extension Router {
         var isSorted = false
         do throws(QueryError) {
             if isMerged, let given = try query.sortSpecification(collation) {
-                order = given
+                order = given.breakingTies(as: descriptor.indexes.map(\.key))
                 shape = try FindShape(query)
                 isSorted = true
             } else if isMerged, let natural = try query.inNaturalOrder(of: descriptor) {
@@ -192,6 +193,12 @@ struct FindArguments {
     }
     var allowsDiskUse: Bool?
 
+    /// How many documents there can be, by the query alone.
+    var documentsMax: Int64 {
+        if filter.count == 1, let id = filter["_id"], id.type != .document, id.type != .regex { return 1 }
+        return limit > 0 ? limit : .max
+    }
+
     init(_ body: Document) throws(QueryError) {
         filter = try body.nested("filter") ?? Document()
         projection = try body.nested("projection").flatMap { $0.isEmpty ? nil : $0 }
@@ -200,10 +207,8 @@ struct FindArguments {
         limit = try body.integer("limit") ?? 0
         batchSize = try body.count("batchSize")
         isSingleBatch = body.flag("singleBatch") ?? false
-        if limit < 0 {
-            // As in the time before `singleBatch`.
-            limit = limit == .min ? .max : -limit
-            isSingleBatch = true
+        guard limit >= 0 else {
+            throw QueryError(ErrorCode(51024), "BSON field 'limit' value must be >= 0, actual value '\(limit)'")
         }
         hint = body["hint"]
         if case .document(let document)? = hint, document.isEmpty { hint = nil }

@@ -20,7 +20,7 @@ extension Router {
                 .unauthorized,
                 "Requested getMore on namespace '\(namespace)', but cursor belongs to a different namespace")
         }
-        let size = try command.body.count("batchSize")
+        let batchSize = try command.body.count("batchSize").flatMap { $0 == 0 ? nil : Int(clamping: $0) }
         guard !cursor.isBusy else {
             throw QueryError(.cursorInUse, "cursor id \(id) is already in use")
         }
@@ -39,8 +39,7 @@ extension Router {
         }
         let batch: [Document]
         do throws(QueryError) {
-            batch = try await cursor.nextBatch(
-                size.flatMap { $0 == 0 ? nil : Int(clamping: $0) }, deadline: command.deadline!)
+            batch = try await cursor.nextBatch(batchSize, deadline: command.deadline!)
         } catch {
             _ = cursors.remove(id)
             closeAtGroups(cursor)
@@ -48,7 +47,7 @@ extension Router {
         }
         cursors.noteBatch(of: id, documents: batch.count, wallMilliseconds: clock.wallMilliseconds)
         // It may have been killed while the groups were asked.
-        let isOpen = cursors[id] != nil && !cursor.isFinished
+        let isOpen = cursors[id] != nil && cursor.staysOpen(after: batch.count, of: batchSize)
         if !isOpen, cursors.remove(id) != nil { closeAtGroups(cursor) }
         return try await reply(id: isOpen ? id : 0, namespace: namespace, batch: batch, isFirst: false)
     }

@@ -8,10 +8,11 @@ struct IndexSpecification {
     let descriptor: IndexDescriptor?
 
     /// - Throws: code 67 (CannotCreateIndex) and its neighbours for what cannot be an index, 115 for what is none here.
-    init(_ specification: Document) throws(QueryError) {
-        guard let key = try specification.nested("key"), !key.isEmpty else {
+    init(_ specification: Document, ignoresUnknown: Bool = false) throws(QueryError) {
+        guard let key = try specification.nested("key") else {
             throw QueryError(.failedToParse, "The 'key' field is a required property of an index specification")
         }
+        guard !key.isEmpty else { throw QueryError(.cannotCreateIndex, "Index keys cannot be empty.") }
         guard let name = try specification.string("name"), !name.isEmpty else {
             throw QueryError(.failedToParse, "The 'name' field is a required property of an index specification")
         }
@@ -67,6 +68,10 @@ struct IndexSpecification {
                 }
                 others.append(element: element)
             case "comment", "background": others.append(element: element)
+            case "storageEngine":
+                guard element.type == .document else { throw Self.wrongType("storageEngine", "object", element.value) }
+                others.append(element: element)
+            case _ where ignoresUnknown: continue
             case let option:
                 throw QueryError(
                     .invalidIndexSpecificationOption,
@@ -75,6 +80,8 @@ struct IndexSpecification {
         }
         descriptor.options = others.finish()
         guard !isID else {
+            // As `listIndexes` shows that of a clustered collection, and a dump has it.
+            if specification.flag("clustered") == true { descriptor.isUnique = false }
             try Self.checkID(descriptor)
             self.descriptor = nil
             return
@@ -125,8 +132,7 @@ struct IndexSpecification {
         for (isGiven, option) in [
             (descriptor.isSparse, "sparse"), (descriptor.partialFilter != nil, "partialFilterExpression"),
             (descriptor.expireAfterSeconds != nil, "expireAfterSeconds"),
-            // The records themselves are that index, in the order of bytes.
-            (descriptor.collation != nil && descriptor.collation != simple, "collation"),
+            (descriptor.isUnique, "unique"),
         ] where isGiven {
             throw QueryError(
                 .invalidIndexSpecificationOption,

@@ -21,9 +21,17 @@ extension Router {
         guard let specifications = try command.body.list("indexes")?.documents(of: "indexes"), !specifications.isEmpty
         else { throw QueryError(.badValue, "Must specify at least one index to create") }
         var wanted: [IndexDescriptor] = []
-        for specification in specifications {
-            if let index = try IndexSpecification(specification).descriptor { wanted.append(index) }
+        let ignoresUnknown = command.body.flag("ignoreUnknownIndexOptions") ?? false
+        for given in specifications {
+            if let index = try IndexSpecification(given, ignoresUnknown: ignoresUnknown).descriptor {
+                wanted.append(index)
+            } else if let asked = try given.givenCollation(), let collation = try Collation.parse(asked),
+                try await collection(namespace, fresh: true, deadline: deadline)?.collation(asGiven: nil) != collation
+            {
+                throw QueryError(.badValue, "The _id index must have the same collation as the collection.")
+            }
         }
+        let rules = try await sharedRules(storing: wanted.compactMap(\.collation), deadline: deadline)
         let needsOneGroup = wanted.contains(where: \.needsOneGroup)
 
         var createdCollection = false
@@ -34,17 +42,18 @@ extension Router {
                 createdCollection = true
             }
         }
-        let (before, descriptor, indexes) = try await declare(wanted, in: namespace, until: command.limit)
+        let (before, descriptor, indexes) = try await declare(wanted, rules, in: namespace, until: command.limit)
         // Also when nothing changed: a former command may have been cut short before its groups were told. What went before may
         // have taken its time.
         try await install(descriptor, deadline: command.limit ?? clock.nanoseconds + options.commandNanoseconds)
         let new = Set(indexes.map(\.id).filter { $0.rawValue + UInt16(wanted.count) >= descriptor.nextIndexID })
         for index in indexes { try await build(index, of: descriptor, namespace, new: new) }
         var reply: Document = [
-            "numIndexesBefore": .int32(Int32(before)), "numIndexesAfter": .int32(Int32(descriptor.indexes.count + 1)),
+            "numIndexesBefore": .int32(Int32(before)),
+            "numIndexesAfter": .int32(Int32(descriptor.clientIndexes.count + 1)),
             "createdCollectionAutomatically": .bool(createdCollection),
         ]
-        if descriptor.indexes.count + 1 == before, !createdCollection {
+        if descriptor.clientIndexes.count + 1 == before, !createdCollection {
             reply.set("note", "all indexes already exist")
         }
         reply.set("ok", .double(1))
@@ -55,7 +64,7 @@ extension Router {
     ///
     /// - Returns: how many indexes there were, and those that are wanted as they are now. After a copy they are filled already.
     private func declare(
-        _ wanted: [IndexDescriptor], in namespace: Namespace, until limit: UInt64?
+        _ wanted: [IndexDescriptor], _ rules: String?, in namespace: Namespace, until limit: UInt64?
     ) async throws(QueryError) -> (before: Int, CollectionDescriptor, [IndexDescriptor]) {
         var before = 0
         var isCopied = false
@@ -63,9 +72,9 @@ extension Router {
         var retries = StaleRetries()
         while true {
             try await replaceByCopy(namespace, until: limit) { (current) throws(QueryError) in
-                let planned = try Router.adding(wanted, to: current)
+                let planned = try Router.adding(wanted, rules, to: current)
                 guard planned.needsOneGroup else { return nil }
-                before = current.indexes.count + 1
+                before = current.clientIndexes.count + 1
                 isCopied = true
                 return CopyShape(
                     options: current.options, indexes: planned.descriptor.indexes, keepsIdentity: true)
@@ -74,8 +83,8 @@ extension Router {
             do throws(QueryError) {
                 let (descriptor, _) = try await changeCollection(namespace, deadline: deadline) {
                     (current) throws(QueryError) in
-                    if !isCopied { before = current.indexes.count + 1 }
-                    let planned = try Router.adding(wanted, to: current)
+                    if !isCopied { before = current.clientIndexes.count + 1 }
+                    let planned = try Router.adding(wanted, rules, to: current)
                     guard !planned.needsOneGroup else {
                         throw QueryError(.conflictingOperationInProgress, "the collection was placed anew meanwhile")
                     }
@@ -93,7 +102,7 @@ extension Router {
     ///
     /// - Returns: also whether one of the new ones can only be kept by one group, and there are several.
     private static func adding(
-        _ wanted: [IndexDescriptor], to current: CollectionDescriptor
+        _ wanted: [IndexDescriptor], _ rules: String?, to current: CollectionDescriptor
     ) throws(QueryError) -> (descriptor: CollectionDescriptor, indexes: [IndexDescriptor], needsOneGroup: Bool) {
         var new = current
         var indexes: [IndexDescriptor] = []
@@ -107,14 +116,11 @@ extension Router {
             if index.expireAfterSeconds != nil, current.cappedLimits != nil {
                 throw QueryError(.cannotCreateIndex, "Cannot create TTL index on a capped collection")
             }
-            guard new.indexes.count < 63 else {
+            guard new.clientIndexes.count < 63 else {
                 throw QueryError(.cannotCreateIndex, "add index fails, too many indexes for \(current.namespace)")
             }
             index = IndexSpecification.resolved(index, in: new)
-            index.id = IndexID(new.nextIndexID)
-            new.nextIndexID += 1
-            new.indexes.append(index)
-            indexes.append(index)
+            indexes.append(new.add(rules.map(index.underRules) ?? index))
         }
         return (new, indexes, needsOneGroup)
     }
@@ -142,7 +148,7 @@ extension Router {
     }
 
     /// Step by step in all groups side by side. Each step has a deadline of its own: a large collection takes its time.
-    private func fill(_ index: IndexDescriptor, of descriptor: CollectionDescriptor) async throws(QueryError) {
+    func fill(_ index: IndexDescriptor, of descriptor: CollectionDescriptor) async throws(QueryError) {
         let namespace = Namespace(trusted: descriptor.database, descriptor.name)
         let build = indexBuilds.begin(index, on: namespace, descriptor)
         defer { indexBuilds.end(build) }
@@ -197,7 +203,7 @@ extension Router {
             throw QueryError(.namespaceNotFound, "ns does not exist: \(namespace)")
         }
         var documents = [Router.idIndex(of: descriptor)]
-        for index in descriptor.indexes {
+        for index in descriptor.clientIndexes {
             documents.append(Router.specification(of: index))
         }
         let size = try command.body.nested("cursor")?.count("batchSize")
@@ -215,7 +221,7 @@ extension Router {
         if index.isUnique { builder.append("unique", .bool(true)) }
         if index.isSparse { builder.append("sparse", .bool(true)) }
         if let filter = index.partialFilter { builder.append("partialFilterExpression", .document(filter)) }
-        for element in index.options { builder.append(element: element) }
+        for element in index.options where element.name != "$rules" { builder.append(element: element) }
         return builder.finish()
     }
 
@@ -228,11 +234,11 @@ extension Router {
         }
         var before = 0
         _ = try await changeCollection(namespace, deadline: command.deadline!) { (current) throws(QueryError) in
-            before = current.indexes.count + 1
+            before = current.clientIndexes.count + 1
             let doomed = try Router.indexes(selector, in: current)
             guard !doomed.isEmpty else { return nil }
             var new = current
-            new.indexes.removeAll { doomed.contains($0.id) }
+            new.indexes.removeAll { doomed.contains($0.predecessor ?? $0.id) }
             return new
         }
         if command.body["index"] == "*" {
@@ -255,7 +261,7 @@ extension Router {
         }
         switch selector {
         case .string("*"):
-            return Set(descriptor.indexes.map(\.id))
+            return Set(descriptor.clientIndexes.map(\.id))
         case .string(let name):
             return [try named(name.string)]
         case .array(let names):
@@ -270,7 +276,7 @@ extension Router {
         case .document(let key):
             if Value.document(key) == ["_id": 1] { throw QueryError(.invalidOptions, "cannot drop _id index") }
             // By value, so that 1 and 1.0 mean the same direction.
-            let found = descriptor.indexes.filter { Value.document($0.key) == .document(key) }
+            let found = descriptor.clientIndexes.filter { Value.document($0.key) == .document(key) }
             guard let index = found.first else {
                 throw QueryError(.indexNotFound, "can't find index with key: \(key)")
             }

@@ -26,37 +26,50 @@ extension Router {
             || documents.reduce(0) { $0 + $1.byteCount } > WriteShare.largeDocumentBytes
         let deadline = isLarge && command.limit == nil ? .max : command.deadline!
         let ordered = command.body.flag("ordered") ?? true
-        let batch = try await insertBatch(
-            documents, statementIDs: try Router.statementIDs(of: command, count: documents.count))
+        let options = WriteOptions(command.body)
+        var batch = try await insertBatch(
+            documents, statementIDs: try Router.statementIDs(of: command, count: documents.count), options)
+        batch.refusals.merge(command.unreadable) { $1 }
 
         let stamp = command.session ?? command.routersStamp ?? takeSession()
         defer { if command.session == nil { giveBack(stamp) } }
         let writer = InsertWriter(
             router: self, namespace: namespace, batch: batch, stamp: stamp, isClients: command.session != nil,
-            options: WriteOptions(command.body), deadline: deadline)
+            options: options, deadline: deadline)
         try await writer.run(ordered: ordered)
         return try await reply(to: WriteOutcome(matched: Int64(writer.stored), errors: writer.errors))
     }
 
     /// The documents as the groups take them.
-    func insertBatch(_ documents: [Document], statementIDs: [Int32]) async throws(QueryError) -> InsertBatch {
+    func insertBatch(_ documents: [Document], statementIDs: [Int32], _ options: WriteOptions) async throws(QueryError)
+        -> InsertBatch
+    {
         var documents = documents
         var turnBegan = clock.nanoseconds
         var batch = InsertBatch(statementIDs: statementIDs)
         batch.reserve(documents.count)
         for index in documents.indices {
             if index & 127 == 127 { try await makeWay(since: &turnBegan) }
-            let (document, id, isOurs) = try withID(
-                documents[index].fillingEmptyTimestamps(
-                    with: Timestamp(
-                        seconds: UInt32(truncatingIfNeeded: clock.wallMilliseconds / 1000),
-                        increment: UInt32(truncatingIfNeeded: index + 1))))
+            do throws(QueryError) {
+                documents[index] = try documents[index].checkedForInsertion(
+                    at: options.keepsEmptyTimestamps ? nil : insertionTime(of: index))
+            } catch {
+                batch.refusals[index] = error
+            }
+            let (document, id, isOurs) = try withID(documents[index])
             documents[index] = document
             batch.append(id: id)
             batch.idsAreOurs = batch.idsAreOurs && isOurs
         }
         batch.documents = documents
         return batch
+    }
+
+    /// What an empty timestamp becomes in the document at that place of a command.
+    func insertionTime(of index: Int) -> Timestamp {
+        Timestamp(
+            seconds: UInt32(truncatingIfNeeded: clock.wallMilliseconds / 1000),
+            increment: UInt32(truncatingIfNeeded: index + 1))
     }
 
     /// The document with `_id` as its first field, which is where the groups expect it.
@@ -89,6 +102,8 @@ struct InsertBatch {
     /// The slot of each `_id`, so that placing a document costs no second encoding.
     private(set) var slots: [UInt16] = []
     var idsAreOurs = true
+    /// The documents that no group is asked about.
+    var refusals: [Int: QueryError] = [:]
     var statementIDs: [Int32]
     /// Under which part of the numbered write all of them are remembered.
     var part: Int32 = 0
@@ -104,7 +119,7 @@ struct InsertBatch {
     }
 
     mutating func append(id: Value) {
-        let key = KeyEncoding.encode(id)
+        let key = StoredValue.encode(id)
         ids.append(id)
         hashes.append(XXH64.hash(key))
         slots.append(HashSlot.slot(ofEncodedKey: key[...]))
@@ -141,15 +156,25 @@ final class InsertWriter {
 
     func run(ordered: Bool) async throws(QueryError) {
         descriptor = try await router.collectionForWriting(namespace, deadline: deadline)
-        if batch.documents.count == 1 { return try await sendOne(ordered: ordered) }
-        let everything = Array(batch.documents.indices)
-        if ordered { try await sendInOrder(everything) } else { try await send(everything, ordered: false) }
+        if batch.documents.count == 1, batch.refusals.isEmpty { return try await sendOne(ordered: ordered) }
+        var refused = batch.refusals.sorted { $0.key < $1.key }[...]
+        if ordered {
+            try await sendInOrder(Array(0..<(refused.first?.key ?? batch.documents.count)))
+            refused = refused.prefix(errors.isEmpty ? 1 : 0)
+        } else {
+            try await send(batch.documents.indices.filter { batch.refusals[$0] == nil }, ordered: false)
+        }
+        var turnBegan = router.clock.nanoseconds
+        for (index, error) in refused {
+            try await router.makeWay(since: &turnBegan)
+            errors.append((index, Router.writeError(index, error)))
+        }
     }
 
     private func sendInOrder(_ indexes: [Int]) async throws(QueryError) {
         if descriptor.groups.count == 1 {
             try await send(indexes, ordered: true)
-        } else if descriptor.options["validator"] != nil {
+        } else if descriptor.options["validator"] != nil || descriptor.options["collation"] != nil {
             try await sendRunByRun(indexes)
         } else {
             try await sendAroundSuspects(indexes)
@@ -258,7 +283,7 @@ final class InsertWriter {
                     for (count, document) in reply.documents.enumerated() {
                         if count & 1023 == 1023 { try? await router.makeWay(since: &turnBegan) }
                         guard let id = document["_id"] else { continue }
-                        if let index = byHash[XXH64.hash(KeyEncoding.encode(id))] { suspects.insert(index) }
+                        if let index = byHash[XXH64.hash(StoredValue.encode(id))] { suspects.insert(index) }
                     }
                 }
                 return suspects

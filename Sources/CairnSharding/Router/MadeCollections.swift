@@ -5,8 +5,8 @@ import CairnQuery
 /// Collections that clients can read like any other and nobody can write: their documents are made when they are asked for, from
 /// the catalog, the layout, or what the node knows.
 ///
-/// - `config.shards`, `config.databases`, `config.collections`: the cluster in the shape of MongoDB's catalog. A data group takes a
-///   shard's place.
+/// - `config.shards`, `config.databases`, `config.collections`, `config.chunks`, `config.version`:
+///   the cluster in the shape of MongoDB's catalog. A data group takes a shard's place.
 /// - `system.profile` of every database: what the profiler of this node wrote down.
 extension Router {
     /// Answers a command on such a collection.
@@ -40,6 +40,12 @@ extension Router {
         if namespace.collection == "system.profile" { return reports?.profile(of: namespace.database) }
         guard namespace.database == "config" else { return nil }
         switch namespace.collection {
+        case "version": return [["_id": 1, "clusterId": reports.map { .objectID($0.clusterID) } ?? .null]]
+        case "chunks":
+            let entries = try await clientsEntries(deadline)
+            return try await apartIfMany(entries.count, deadline: deadline) {
+                entries.filter { !$0.descriptor.isView }.flatMap { Router.chunkDocuments(of: $0.descriptor) }
+            }
         case "shards":
             return layout.groups.filter { $0.id != .meta }.map { group in
                 let hosts = group.voters.compactMap { layout.node($0)?.clientAddress }.joined(separator: ",")
@@ -57,7 +63,8 @@ extension Router {
                     "_id": .string(BSONString(descriptor.namespace)),
                     "lastmodEpoch": .int64(Int64(bitPattern: descriptor.epoch)),
                     "lastmod": .date(milliseconds: entry.since),
-                    "uuid": .binary(Binary(descriptor.uuid, subtype: .uuid)), "key": ["_id": "hashed"],
+                    "uuid": .binary(Binary(descriptor.uuid, subtype: .uuid)),
+                    "key": ["_id": descriptor.groups.count == 1 ? 1 : "hashed"],
                     "unique": false, "dropped": false, "unsplittable": .bool(descriptor.groups.count == 1),
                 ]
             }
@@ -73,6 +80,19 @@ extension Router {
                 ]
             }
         default: return nil
+        }
+    }
+
+    /// The bounds of a chunk are slots.
+    private static func chunkDocuments(of descriptor: CollectionDescriptor) -> [Document] {
+        descriptor.chunks.map { chunk in
+            let lower: Value = chunk.slots.lower == 0 ? .minKey : .int64(Int64(chunk.slots.lower))
+            let upper: Value = chunk.slots.upper == HashSlot.count ? .maxKey : .int64(Int64(chunk.slots.upper))
+            return [
+                "_id": .text("\(descriptor.namespace)-\(chunk.slots.lower)"),
+                "uuid": .binary(Binary(descriptor.uuid, subtype: .uuid)), "min": ["_id": lower], "max": ["_id": upper],
+                "shard": .text("g\(chunk.group)"), "lastmod": .timestamp(Timestamp(rawValue: descriptor.epoch << 32)),
+            ]
         }
     }
 

@@ -69,7 +69,7 @@ extension Pipeline.Split {
 
     /// What the documents of several groups are merged by.
     func order(in descriptor: CollectionDescriptor) throws(QueryError) -> SortSpecification? {
-        if let sorted { return sorted.by }
+        if let sorted { return sorted.by.breakingTies(as: descriptor.indexes.map(\.key)) }
         guard descriptor.isClustered else { return nil }
         if let next = merge.first?.first, !Self.streaming.contains(next.name.string) { return nil }
         return try .byID

@@ -15,6 +15,15 @@ public protocol NodeReports: AnyObject {
     /// `HOST:PORT` of the node, as documents about it name it.
     var host: String { get }
 
+    /// What tells the cluster from others, as `config.version` has it.
+    var clusterID: ObjectID { get }
+
+    /// Bytes of the file system that has the node's data; nil when it has none.
+    var diskUsage: (used: UInt64, total: UInt64)? { get }
+
+    /// How long the commands on a collection took that came over the node, in the shape of `latencyStats`.
+    func latencies(of namespace: String, _ detail: PipelineReport.Latency) async -> Document
+
     /// What runs on the node, in the shape of `$currentOp`; if wanted with connections and cursors that wait for their
     /// clients.
     func currentOperations(idleConnections: Bool, idleCursors: Bool) async -> [Document]

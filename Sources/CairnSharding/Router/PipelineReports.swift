@@ -11,10 +11,9 @@ extension Router {
         of report: PipelineReport, on namespace: Namespace, deadline: UInt64
     ) async throws(QueryError) -> [Document] {
         switch report {
-        case .collectionStatistics(let scale, let count):
-            return [
-                try await statisticsDocument(of: namespace, storageScale: scale, count: count, deadline: deadline)
-            ]
+        case .collectionStatistics(let scale, let count, let latency):
+            return try await statisticsDocuments(
+                of: namespace, storageScale: scale, count: count, latency: latency, deadline: deadline)
         case .indexStatistics: return try await indexUses(of: namespace, deadline: deadline)
         case .planCacheStatistics: return try await rememberedPlans(of: namespace, deadline: deadline)
         case .sessions(isLocal: false):
@@ -61,7 +60,7 @@ extension Router {
     private func indexUses(of namespace: Namespace, deadline: UInt64) async throws(QueryError) -> [Document] {
         guard let descriptor = try await collection(namespace, fresh: true, deadline: deadline) else { return [] }
         var specifications: [String: Document] = [descriptor.idIndexName: Router.idIndex(of: descriptor)]
-        for index in descriptor.indexes { specifications[index.name] = Router.specification(of: index) }
+        for index in descriptor.clientIndexes { specifications[index.name] = Router.specification(of: index) }
         var documents: [Document] = []
         let followers = await usesByFollowers(of: descriptor, deadline: deadline)
         for (shard, host, body) in try await statistics(of: descriptor, ["usage": true], deadline: deadline) {
@@ -138,12 +137,12 @@ extension Router {
     }
 
     /// How reports name a node.
-    private func host(_ node: NodeID?) -> Value {
+    func host(_ node: NodeID?) -> Value {
         .string(BSONString(node.flatMap { layout.node($0)?.clientAddress } ?? ""))
     }
 
     /// How reports name a group.
-    private static func shard(_ group: GroupID) -> Value { .string(BSONString("g\(group.rawValue)")) }
+    static func shard(_ group: GroupID) -> Value { .string(BSONString("g\(group.rawValue)")) }
 }
 
 /// An index of a collection in one group.

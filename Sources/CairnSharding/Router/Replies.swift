@@ -26,6 +26,11 @@ extension Router {
         }
     }
 
+    /// `HostUnreachable` ends the router's own retries. A driver that began anew would double its client's wait.
+    static func isWorthDriversRetry(_ error: QueryError) -> Bool {
+        error.code != .hostUnreachable && isRetryable(error)
+    }
+
     /// A `writeErrors` element for one statement.
     static func writeError(_ index: Int, _ error: QueryError) -> Document {
         var builder = DocumentBuilder()

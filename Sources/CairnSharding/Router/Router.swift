@@ -95,7 +95,7 @@ public final class Router {
 
     /// Whether ``run(_:)`` knows the command, so that the server's own table need not.
     public static func handles(_ commandName: String) -> Bool {
-        commandNames.contains(commandName)
+        commandNames.contains(spellings[commandName] ?? commandName)
     }
 
     /// Carries out a command and returns the whole reply: `ok: 1`, or `ok: 0` with MongoDB's code and a sentence.
@@ -120,7 +120,7 @@ public final class Router {
                 return Router.errorReply(
                     QueryError(.maxTimeMSExpired, "operation exceeded time limit: \(error.message)"))
             }
-            return Router.errorReply(error, retryable: command.session != nil && Router.isRetryable(error))
+            return Router.errorReply(error, retryable: command.session != nil && Router.isWorthDriversRetry(error))
         }
     }
 
@@ -137,7 +137,7 @@ public final class Router {
     private func deadline(of command: ClientCommand) throws(QueryError) -> UInt64 {
         let now = clock.nanoseconds
         guard let limit = try command.body.count("maxTimeMS"), limit > 0, command.name != "getMore" else {
-            if Router.takesItsTime.contains(command.name) { return .max }
+            if Router.takesItsTime.contains(Router.spellings[command.name] ?? command.name) { return .max }
             return now + options.commandNanoseconds
                 + UInt64(Router.statementCount(of: command)) * options.statementNanoseconds
         }
@@ -183,12 +183,12 @@ extension Router {
     /// Every command that is answered by the groups' data or by the catalog.
     private func dispatch(_ command: ClientCommand) async throws(QueryError) -> Document {
         if let reply = try await answerFromMade(command) { return reply }
-        switch command.name {
+        switch Router.spellings[command.name] ?? command.name {
         case "insert": return try await insert(command)
         case "update": return try await update(command)
         case "delete": return try await delete(command)
         case "bulkWrite": return try await bulkWrite(command)
-        case "findAndModify", "findandmodify": return try await findAndModify(command)
+        case "findAndModify": return try await findAndModify(command)
         case "find": return try await find(command)
         case "getMore": return try await getMore(command)
         case "killCursors": return try await killCursors(command)
@@ -209,9 +209,9 @@ extension Router {
         case "listDatabases": return try await listDatabases(command)
         case "createIndexes": return try await createIndexes(command)
         case "listIndexes": return try await listIndexes(command)
-        case "dropIndexes", "deleteIndexes": return try await dropIndexes(command)
+        case "dropIndexes": return try await dropIndexes(command)
         case "collStats": return try await collectionStatistics(command)
-        case "dataSize", "datasize": return try await dataSize(command)
+        case "dataSize": return try await dataSize(command)
         case "dbStats": return try await databaseStatistics(command)
         case "validate": return try await validate(command)
         case "planCacheClear": return try await clearPlanCaches(command)
@@ -227,14 +227,21 @@ extension Router {
     /// given up after ``RouterOptions/commandNanoseconds`` all the same.
     private static let takesItsTime: Set<String> = [
         "find", "getMore", "count", "distinct", "aggregate", "explain", "validate", "collStats", "dbStats", "dataSize",
-        "datasize", "bulkWrite", "listCollections", "listDatabases",
+        "bulkWrite", "listCollections", "listDatabases",
     ]
 
     private static let commandNames: Set<String> = [
-        "insert", "update", "delete", "findAndModify", "findandmodify", "find", "getMore", "killCursors", "count",
+        "insert", "update", "delete", "findAndModify", "find", "getMore", "killCursors", "count",
         "distinct", "aggregate", "explain", "create", "drop", "dropDatabase", "renameCollection", "collMod",
-        "listCollections", "listDatabases", "createIndexes", "listIndexes", "dropIndexes", "deleteIndexes", "collStats",
+        "listCollections", "listDatabases", "createIndexes", "listIndexes", "dropIndexes", "collStats",
         "dbStats", "validate", "convertToCapped", "cloneCollectionAsCapped", "bulkWrite",
-        "dataSize", "datasize", "shardCollection", "enableSharding",
+        "dataSize", "shardCollection", "enableSharding", "planCacheClear", "planCacheListFilters",
+    ]
+
+    /// The second names that MongoDB has for commands.
+    private static let spellings = [
+        "findandmodify": "findAndModify", "deleteIndexes": "dropIndexes", "collstats": "collStats",
+        "dbstats": "dbStats", "datasize": "dataSize", "listdatabases": "listDatabases",
+        "shardcollection": "shardCollection", "enablesharding": "enableSharding",
     ]
 }

@@ -98,6 +98,8 @@ final class RouterCursor {
     var depth = 0
     /// A cursor serves one request at a time.
     var isBusy = false
+    /// Of a query: how many documents its limit leaves. See ``staysOpen(after:of:)``.
+    var leftByLimit: Int64 = 0
 
     init(
         id: Int64, namespace: String, router: Router, streams: [CursorStream], order: SortSpecification? = nil,
@@ -125,6 +127,13 @@ final class RouterCursor {
         if let tail { return tail.isFinished }
         if executor != nil { return made.isEmpty && wants == .nothing }
         return remaining == 0 || streams.allSatisfy { $0.isExhausted && $0.buffer.isEmpty }
+    }
+
+    /// Whether the client is told that there is more. MongoDB does not look beyond a full batch of a query, so an
+    /// empty one may follow, and programs count on that.
+    func staysOpen(after count: Int, of batchSize: Int?) -> Bool {
+        leftByLimit -= Int64(count)
+        return !isFinished || count == batchSize && leftByLimit > 0
     }
 
     /// The cursors that are still open at groups.
@@ -460,7 +469,7 @@ extension Router {
             throw error
         }
         var id: Int64 = 0
-        if isSingleBatch || cursor.isFinished {
+        if isSingleBatch || !cursor.staysOpen(after: batch.count, of: batchSize) {
             closeAtGroups(cursor)
         } else {
             do throws(QueryError) { try makeRoomForCursor() } catch {

@@ -88,5 +88,8 @@ extension Router {
 
 extension CollectionDescriptor {
     /// Whether it is whole in one group, and only for as long as it is small.
-    var isOutgrowable: Bool { placement == .spread && canBeSpread && groups.count == 1 && groups != [ShardMap.nobody] }
+    var isOutgrowable: Bool {
+        placement == .spread && options["collation"] == nil && canBeSpread && groups.count == 1
+            && groups != [ShardMap.nobody]
+    }
 }

@@ -66,7 +66,9 @@ extension Router {
             let arguments = SingleArguments(command), arguments.statement == nil,
             let (_, descriptor) = collection(arguments.collection, ofSimple: command),
             command.sequences[0].documents[0].byteCount <= Router.documentBytesMax,
-            let (document, id, _) = try? withID(command.sequences[0].documents[0])
+            command.unreadable.isEmpty,
+            let (document, id, _) = try? withID(
+                command.sequences[0].documents[0].checkedForInsertion(at: insertionTime(of: 0)))
         else { return false }
         // The same document under the same number, should it have to be sent again: an earlier try may have been carried out.
         var again = command
@@ -117,7 +119,7 @@ extension Router {
             cancellation?.action = nil
             do throws(CommandFailure) {
                 let reply = try result.reply()
-                giveFirstBatch(reply, of: GroupID(group), at: node, namespace, completion)
+                giveFirstBatch(reply, to: command, request, of: GroupID(group), at: node, namespace, completion)
             } catch {
                 switch error {
                 case .stale:
@@ -190,17 +192,25 @@ extension Router {
 
     /// Gives the reply to a find that one group answered, whose cursor, if it has one, becomes the client's.
     private func giveFirstBatch(
-        _ reply: GroupReply, of group: GroupID, at node: NodeID, _ namespace: Namespace,
+        _ reply: GroupReply, to command: ClientCommand, _ request: GroupRequest, of group: GroupID, at node: NodeID,
+        _ namespace: Namespace,
         _ completion: @escaping (SingleOutcome) -> Void
     ) {
         var id: Int64 = 0
-        if reply.openCursor != 0 {
+        let count = Int64(reply.documents.count)
+        var left: Int64 = 0
+        if reply.openCursor != 0 || count == request.body["batchSize"]?.int64Exactly ?? Self.pageMax {
+            let query = command.name == "find" ? try? FindArguments(command.body) : nil
+            left = query?.isSingleBatch == true ? 0 : (query?.documentsMax ?? .max) - count
+        }
+        if reply.openCursor != 0 || left > 0 {
             let stream = CursorStream(group: group, node: node, cursor: reply.openCursor, buffer: [])
             do throws(QueryError) {
                 try makeRoomForCursor()
                 id = cursors.newID(random: random)
-                cursors.insert(
-                    try RouterCursor(id: id, namespace: namespace.description, router: self, streams: [stream]))
+                let cursor = try RouterCursor(id: id, namespace: namespace.description, router: self, streams: [stream])
+                cursor.leftByLimit = left
+                cursors.insert(cursor)
             } catch {
                 close(stream)
                 return completion(.reply(Router.errorReply(error)))
@@ -238,7 +248,7 @@ extension Router {
                     if command.session == nil { again.routersStamp = stamp }
                     return completion(.startOver(again))
                 case .error(let error):
-                    let isRetryable = command.session != nil && Router.isRetryable(error)
+                    let isRetryable = command.session != nil && Router.isWorthDriversRetry(error)
                     outcome = .reply(Router.errorReply(error, retryable: isRetryable))
                 }
             }

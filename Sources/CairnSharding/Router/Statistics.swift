@@ -50,12 +50,28 @@ struct CollectionStatistics {
 extension Router {
     /// Asks every owner; nil when there is no such collection.
     func statistics(of namespace: Namespace, deadline: UInt64) async throws(QueryError) -> CollectionStatistics? {
-        guard let descriptor = try await collection(namespace, deadline: deadline) else { return nil }
+        guard let (descriptor, parts) = try await counted(namespace, deadline: deadline) else { return nil }
+        return try Router.sum(of: parts, descriptor)
+    }
+
+    private typealias Part = (group: UInt32, reply: GroupReply)
+
+    private func counted(
+        _ namespace: Namespace, deadline: UInt64
+    ) async throws(QueryError) -> (CollectionDescriptor, [Part])? {
         let (replies, _) = try await askOwners(
             namespace, filter: Document(), nil, operation: .statistics, body: Document(), deadline: deadline)
+        // Afterwards: to ask the owners may have brought news of the collection.
+        guard let descriptor = try await collection(namespace, deadline: deadline) else { return nil }
+        return (descriptor, zip(descriptor.groups, replies).map { ($0, $1) })
+    }
+
+    private static func sum(
+        of parts: [Part], _ descriptor: CollectionDescriptor
+    ) throws(QueryError) -> CollectionStatistics {
         var statistics = CollectionStatistics(indexSizes: [(descriptor.idIndexName, 0)])
         statistics.capped = descriptor.cappedLimits
-        for (group, reply) in zip(descriptor.groups, replies) {
+        for (group, reply) in parts {
             let count = try reply.body.integer("count") ?? 0
             let size = try reply.body.integer("size") ?? 0
             statistics.count += count
@@ -88,24 +104,42 @@ extension Router {
         return builder.finish()
     }
 
-    /// What `$collStats` gives: one document.
-    func statisticsDocument(
-        of namespace: Namespace, storageScale scale: Int64?, count: Bool, deadline: UInt64
-    ) async throws(QueryError) -> Document {
-        let found = try await statistics(of: namespace, deadline: deadline)
-        var builder = DocumentBuilder()
-        builder.append("ns", .string(BSONString(namespace.description)))
-        builder.append("localTime", .date(milliseconds: clock.wallMilliseconds))
-        if let scale {
-            var storage = DocumentBuilder()
-            (found ?? CollectionStatistics(indexSizes: [])).append(to: &storage, scale: scale)
-            builder.append("storageStats", storage.finish())
+    /// What `$collStats` gives: one document for each group, as for each shard.
+    func statisticsDocuments(
+        of namespace: Namespace, storageScale scale: Int64?, count: Bool, latency: PipelineReport.Latency?,
+        deadline: UInt64
+    ) async throws(QueryError) -> [Document] {
+        var found = [CollectionStatistics(indexSizes: [])]
+        if let (descriptor, parts) = try await counted(namespace, deadline: deadline) {
+            found = try parts.map { (part) throws(QueryError) in try Router.sum(of: [part], descriptor) }
+        } else if count {
+            throw QueryError(.namespaceNotFound, "Collection [\(namespace)] not found.")
         }
-        if count {
-            guard let found else { throw QueryError(.namespaceNotFound, "Collection [\(namespace)] not found.") }
-            builder.append("count", Router.number(found.count))
+        var documents: [Document] = []
+        for statistics in found {
+            var document: Document = ["ns": .text(namespace.description)]
+            if let group = statistics.groups.first.map({ GroupID($0.group) }) {
+                document.append("shard", Router.shard(group))
+                document.append("host", host(gateway.leader(of: group) ?? leaders.node(leading: group)))
+            }
+            document.append("localTime", .date(milliseconds: clock.wallMilliseconds))
+            if let latency {
+                guard let reports else {
+                    throw QueryError(.notImplemented, "'latencyStats' are those of a node: ask one through a driver")
+                }
+                // The node times commands, not groups. All are under the first group, so that sums come out right.
+                let times = await reports.latencies(of: documents.isEmpty ? namespace.description : "", latency)
+                document.append("latencyStats", .document(times))
+            }
+            if let scale {
+                var storage = DocumentBuilder()
+                statistics.append(to: &storage, scale: scale)
+                document.append("storageStats", .document(storage.finish()))
+            }
+            if count { document.append("count", Router.number(statistics.count)) }
+            documents.append(document)
         }
-        return builder.finish()
+        return documents
     }
 
     /// `dbStats`.
@@ -127,13 +161,13 @@ extension Router {
             try await makeWay(since: &turnBegan)
             guard let part = try await statistics(of: namespace, deadline: command.deadline!) else { continue }
             collections += 1
-            indexes += entry.descriptor.indexes.count + 1
+            indexes += entry.descriptor.clientIndexes.count + 1
             total.count += part.count
             total.size += part.size
             total.storageSize += part.storageSize
             total.indexSize += part.indexSize
         }
-        return [
+        var reply: Document = [
             "db": .string(BSONString(command.database)), "collections": .int32(Int32(collections)),
             "views": .int32(Int32(views)),
             "objects": Router.number(total.count),
@@ -142,7 +176,12 @@ extension Router {
             "storageSize": .double(Double(total.storageSize) / Double(scale)), "indexes": .int32(Int32(indexes)),
             "indexSize": .double(Double(total.indexSize) / Double(scale)),
             "totalSize": .double(Double(total.storageSize + total.indexSize) / Double(scale)),
-            "scaleFactor": Router.number(scale), "ok": 1.0,
+            "scaleFactor": Router.number(scale),
         ]
+        if let (used, total) = reports?.diskUsage {
+            reply.append("fsUsedSize", .double(Double(used) / Double(scale)))
+            reply.append("fsTotalSize", .double(Double(total) / Double(scale)))
+        }
+        return reply.appending("ok", 1.0)
     }
 }

@@ -37,6 +37,7 @@ extension Router {
             if document["sort"] != nil, document.flag("multi") == true {
                 throw QueryError(.failedToParse, "Cannot specify sort with multi=true")
             }
+            if document.flag("multi") == true { try command.refuseNumber(for: "multi=true") }
             statements.append(
                 WriteStatement(
                     index: index, id: ids[index], document: document, filter: filter,

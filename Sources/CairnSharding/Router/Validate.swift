@@ -86,8 +86,12 @@ private struct ValidationSummary {
 
     func reply(for namespace: Namespace) -> Document {
         let errors = errors
-        let byID: (String, Int64, Bool) = (idIndex, records, invalid == 0)
-        let all = [byID] + indexes.map { ($0.name, $0.entries, $0.missing == 0 && $0.extra == 0) }
+        let byID: (String, Int64, Bool) = (
+            idIndex, records, invalid == 0 && indexes.allSatisfy { $0.name != idIndex || $0.missing + $0.extra == 0 }
+        )
+        let all =
+            [byID]
+            + indexes.filter { $0.name != idIndex }.map { ($0.name, $0.entries, $0.missing == 0 && $0.extra == 0) }
         return [
             "ns": .string(BSONString(namespace.description)), "nInvalidDocuments": Router.number(invalid),
             "nrecords": Router.number(records), "nIndexes": .int32(Int32(all.count)),

@@ -13,6 +13,7 @@ extension Router {
             collation: query.collation, allowsDiskUse: query.allowsDiskUse ?? true)
         if let natural = query.sort?["$natural"] { arguments.hint = .document(["$natural": natural]) }
         let cursor = try await open(arguments, over: view, deadline: deadline)
+        cursor.leftByLimit = query.documentsMax
         return try await firstReply(
             cursor, batchSize: firstBatchSize(query.batchSize), isSingleBatch: query.isSingleBatch, deadline: deadline)
     }

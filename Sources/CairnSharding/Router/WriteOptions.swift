@@ -5,21 +5,20 @@ struct WriteOptions {
     /// Documents need not keep the collection's rule.
     var bypassesValidation: Bool
     /// Whether the groups are to say what came of each statement, not only of all together.
-    var wantsEach: Bool
-
-    init(bypassesValidation: Bool, wantsEach: Bool) {
-        self.bypassesValidation = bypassesValidation
-        self.wantsEach = wantsEach
-    }
+    var wantsEach = false
+    /// `Timestamp(0, 0)` is stored as it is.
+    var keepsEmptyTimestamps: Bool
 
     /// As a client's command says.
     init(_ command: Document) {
-        self.init(bypassesValidation: command.flag("bypassDocumentValidation") ?? false, wantsEach: false)
+        bypassesValidation = command.flag("bypassDocumentValidation") ?? false
+        keepsEmptyTimestamps = command.flag("bypassEmptyTsReplacement") ?? false
     }
 
     /// Tells a group.
     func set(in body: inout Document) {
         if bypassesValidation { body.set("bypassDocumentValidation", true) }
+        if keepsEmptyTimestamps { body.set("bypassEmptyTsReplacement", true) }
         if wantsEach { body.set("each", true) }
     }
 }

@@ -1,11 +1,15 @@
-// The commands on documents, collections and indexes, with the fields that MongoDB 7 documents for them. A field that Cairn cannot
+// The commands on documents, collections and indexes, with the fields that MongoDB 8 documents for them. A field that Cairn cannot
 // obey is declared all the same: the command that meets it says so, which is more use than "unknown".
 extension CommandFields {
     /// By the name in `CommandTable`.
     static let all: [String: CommandFields] = documents.merging(collections) { own, _ in own }
         .merging(server) { own, _ in own }
 
-    private static let statementNumbers = [CommandField("stmtId", .number), CommandField("stmtIds", .array)]
+    /// What every write takes. Drivers send them with each part of a bulk write, deletions too.
+    private static let ofWrites = [
+        CommandField("stmtId", .number), CommandField("stmtIds", .array),
+        CommandField("bypassDocumentValidation", .flag), CommandField("bypassEmptyTsReplacement", .flag),
+    ]
 
     private static let documents: [String: CommandFields] = [
         "find": CommandFields(
@@ -47,8 +51,7 @@ extension CommandFields {
         "insert": CommandFields(
             [
                 CommandField("insert", .collection), CommandField("documents", .array), CommandField("ordered", .flag),
-                CommandField("bypassDocumentValidation", .flag),
-            ] + statementNumbers, isStable: true),
+            ] + ofWrites, isStable: true),
         "update": CommandFields(
             [
                 CommandField("update", .collection),
@@ -60,8 +63,7 @@ extension CommandFields {
                         CommandField("upsert", .flag), CommandField("hint"), CommandField("collation", .object),
                         CommandField("sort", .object),
                     ])), CommandField("ordered", .flag), CommandField("let", .object),
-                CommandField("bypassDocumentValidation", .flag),
-            ] + statementNumbers, isStable: true),
+            ] + ofWrites, isStable: true),
         "delete": CommandFields(
             [
                 CommandField("delete", .collection),
@@ -71,21 +73,21 @@ extension CommandFields {
                         CommandField("q", .object), CommandField("limit", .number), CommandField("hint"),
                         CommandField("collation", .object),
                     ])), CommandField("ordered", .flag), CommandField("let", .object),
-            ] + statementNumbers, isStable: true),
+            ] + ofWrites, isStable: true),
         "findAndModify": CommandFields(
             [
                 CommandField("findAndModify", .collection), CommandField("query", .object),
                 CommandField("fields", .object), CommandField("sort", .object), CommandField("hint"),
                 CommandField("collation", .object), CommandField("update"), CommandField("arrayFilters", .array),
                 CommandField("remove", .flag), CommandField("new", .flag), CommandField("upsert", .flag),
-                CommandField("bypassDocumentValidation", .flag), CommandField("let", .object),
-            ] + statementNumbers, isStable: true),
+                CommandField("let", .object),
+            ] + ofWrites, isStable: true),
         "bulkWrite": CommandFields(
             [
                 CommandField("bulkWrite"), CommandField("ops", .array), CommandField("nsInfo", .array),
                 CommandField("ordered", .flag), CommandField("let", .object), CommandField("errorsOnly", .flag),
-                CommandField("cursor", .object), CommandField("bypassDocumentValidation", .flag),
-            ] + statementNumbers, isStable: true),
+                CommandField("cursor", .object),
+            ] + ofWrites, isStable: true),
         "explain": CommandFields(
             [CommandField("explain", .object), CommandField("verbosity", .string)], isStable: true),
     ]

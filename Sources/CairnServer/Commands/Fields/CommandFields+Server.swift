@@ -35,6 +35,7 @@ extension CommandFields {
         "fsync": CommandFields([
             CommandField("fsync"), CommandField("lock", .flag), CommandField("async", .flag),
         ]),
+        "mapReduce": CommandFields([CommandField("mapReduce")], isOpen: true),
         "compact": CommandFields([
             CommandField("compact", .string), CommandField("force", .flag), CommandField("freeSpaceTargetMB", .number),
         ]),
@@ -62,6 +63,8 @@ extension CommandFields {
             CommandField("http", .string),
         ]),
         "cairnDrainNode": CommandFields([CommandField("cairnDrainNode"), CommandField("node", .number)]),
+        "cairnRejoinNode": CommandFields([CommandField("cairnRejoinNode"), CommandField("node", .number)]),
+        "cairnSetReplicas": CommandFields([CommandField("cairnSetReplicas"), CommandField("replicas", .number)]),
         "cairnActivateNode": CommandFields([CommandField("cairnActivateNode"), CommandField("node", .number)]),
         "cairnRemoveNode": CommandFields([CommandField("cairnRemoveNode"), CommandField("node", .number)]),
         "cairnNodeGroups": CommandFields([CommandField("cairnNodeGroups"), CommandField("node", .number)]),

@@ -1,7 +1,10 @@
 import CairnBSON
 @_spi(_Unicode) import Swift
 
-/// Makes bytes whose order is that of strings under a ``Collation``.
+/// The stored format of strings in collated indexes that record no rules.
+///
+/// No query goes by it. Writes keep such an index up to date until it is rebuilt, because it keeps values unique
+/// meanwhile, and because nodes that are not upgraded yet read it.
 ///
 /// A key has up to four levels, each compared only when those before are equal; what is the same for all of plain lower
 /// case ASCII is left out, so that the key of such a text is as long as the text.
@@ -21,14 +24,24 @@ import CairnBSON
 ///
 /// This is not the whole Unicode Collation Algorithm: there are no contractions, letters of one script that are not ASCII
 /// are in the order of their code points, and compatibility forms such as full-width letters stand for themselves.
-struct CollationKey {
-    private let collation: Collation
+struct FormerCollationKey {
+    private let collation: Collator.Options
     private var letters: [UInt8] = []
     private var accents: [UInt8] = []
     private var cases: [UInt8] = []
     private var variants: [UInt8] = []
 
-    init(_ collation: Collation) { self.collation = collation }
+    init(_ collation: Collator.Options) { self.collation = collation }
+
+    static func supports(_ options: Collator.Options, of locale: String) -> Bool {
+        locales.contains(locale) && options.strength <= 3 && options.backwards != true
+            && options.caseFirst == "off" && options.alternate == "non-ignorable"
+    }
+
+    private static let locales: Set<String> = [
+        "en", "en_US", "en_GB", "en_AU", "en_CA", "en_IE", "en_NZ", "en_ZA", "en_IN", "de", "de_DE", "de_CH", "fr",
+        "fr_FR", "it", "it_IT", "nl", "nl_NL", "pt", "pt_PT", "pt_BR", "ga", "id", "ms", "sw", "lb", "zu",
+    ]
 
     mutating func bytes(of utf8: ArraySlice<UInt8>) -> [UInt8] {
         letters.reserveCapacity(utf8.count + 8)

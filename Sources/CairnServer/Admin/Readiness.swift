@@ -1,0 +1,35 @@
+import CairnRaft
+import CairnReplication
+import CairnSharding
+
+extension Node {
+    /// Why another node should not be stopped yet; nil when this one can stand in for it.
+    func reasonNotReady() async -> String? {
+        func list(_ groups: [GroupID]) -> String { groups.map { "\($0.rawValue)" }.joined(separator: ", ") }
+        let leaderless = await leaderlessGroups()
+        guard leaderless.isEmpty else { return "groups without a leader: \(list(leaderless))" }
+        let (layout, node) = (shared.layout, shared.configuration.node)
+        guard layout.node(node)?.isAwaited != true else { return "joining the cluster" }
+        var behind = layout.groups.filter { $0.voters.contains(node) }.map(\.id)
+        let wanted = await loops[0].leadersAppliedIndexes(of: behind)
+        // A replica that keeps up hears of a commit with the next heartbeat.
+        for _ in 0..<10 {
+            let done = await groupStatuses().filter { status in
+                status.voters.contains(node) && wanted[status.group].map { status.appliedIndex >= $0 } ?? false
+            }
+            behind = Set(behind).subtracting(done.map(\.group)).sorted()
+            if behind.isEmpty { return nil }
+            try? await Task.sleep(for: .milliseconds(shared.configuration.heartbeatMilliseconds / 4))
+        }
+        return "groups that are catching up: \(list(behind))"
+    }
+}
+
+extension NodeLoop {
+    fileprivate func leadersAppliedIndexes(of groups: [GroupID]) async -> [GroupID: LogIndex] {
+        guard let router else { return [:] }
+        return await withTaskExecutorPreference(tasks) {
+            await router.appliedIndexes(of: groups, deadline: clock.nanoseconds + 500_000_000)
+        }
+    }
+}

@@ -1,0 +1,56 @@
+import CairnBSON
+import CairnSharding
+
+/// What went between one loop and its clients.
+struct Traffic: Sendable {
+    var bytesIn = 0
+    var bytesOut = 0
+    var requests = 0
+    private(set) var errors = 0
+    private(set) var inserted = 0
+    private(set) var updated = 0
+    private(set) var deleted = 0
+    private(set) var returned = 0
+
+    mutating func note(_ reply: Document, to command: String) {
+        func count(_ name: String) -> Int { reply[name]?.intExactly ?? 0 }
+        guard let first = reply.first else { return }
+        if first.isNamed("ok"), !first.value.isTruthy { errors += 1 }
+        switch command {
+        case "find", "getMore", "aggregate": returned += first.value.asDocument?.first?.value.asArray?.count ?? 0
+        case "insert": inserted += count("n")
+        case "update": updated += count("nModified")
+        case "delete": deleted += count("n")
+        case "bulkWrite":
+            inserted += count("nInserted")
+            updated += count("nModified")
+            deleted += count("nDeleted")
+        case "findAndModify":
+            guard let last = reply["lastErrorObject"]?.asDocument, last["n"]?.isTruthy == true else { return }
+            if last.contains("updatedExisting") { updated += 1 } else { deleted += 1 }
+        default: break
+        }
+    }
+}
+
+extension NodeLoop {
+    private var counted: (traffic: Traffic, cursors: Int) { (traffic, router?.openCursors ?? 0) }
+
+    /// The sections of `serverStatus` that all loops of the node have a part in.
+    func trafficSections() async -> Document {
+        var loops: [(traffic: Traffic, cursors: Int)] = []
+        for loop in siblings { loops.append(await loop.counted) }
+        func sum(_ count: (Traffic) -> Int) -> Value { .int64(Int64(loops.reduce(0) { $0 + count($1.traffic) })) }
+        let documents: Value = [
+            "deleted": sum(\.deleted), "inserted": sum(\.inserted), "returned": sum(\.returned),
+            "updated": sum(\.updated),
+        ]
+        let cursors = Value.int64(Int64(loops.reduce(0) { $0 + $1.cursors }))
+        return [
+            "network": ["bytesIn": sum(\.bytesIn), "bytesOut": sum(\.bytesOut), "numRequests": sum(\.requests)],
+            // MongoDB counts errors that it answers as users' assertions. Any other assertion ends a node of Cairn.
+            "asserts": ["regular": 0, "warning": 0, "msg": 0, "user": sum(\.errors), "tripwire": 0, "rollovers": 0],
+            "metrics": ["document": documents, "cursor": ["open": ["total": cursors]]],
+        ]
+    }
+}

@@ -1,0 +1,102 @@
+import ArgumentParser
+import CairnBSON
+import CairnClient
+import CairnSharding
+import Foundation
+import NIOCore
+import NIOPosix
+
+/// Which cluster a command is about.
+struct ClusterOption: ParsableArguments {
+    @Argument(help: ArgumentHelp("Any node of the cluster.", valueName: "address"))
+    var address = "127.0.0.1:27017"
+
+    /// The answer of the first node of the address that gives one.
+    func ask(_ command: Document) async throws -> Document {
+        // The command may take its time. Whether a node is there at all is known sooner.
+        _ = try await layout()
+        let group = MultiThreadedEventLoopGroup.singleton
+        var full = DocumentBuilder()
+        full.append(elementsOf: command)
+        full.append("$db", "admin")
+        let reply: Document
+        do throws(ClientError) {
+            reply = try await ClusterDiscovery.ask(try ConnectionString(address), full.finish(), on: group.next())
+        } catch {
+            throw NodeCommandFailure("\(error)")
+        }
+        guard reply["ok"]?.isTruthy == true else {
+            throw NodeCommandFailure(reply["errmsg"]?.stringValue ?? "the node refused: \(reply)")
+        }
+        return reply
+    }
+
+    func layout() async throws -> ClusterLayout {
+        let advice = "name the client address of a running node, the one that drivers connect to"
+        let reply: Document
+        do throws(ClientError) {
+            reply = try await ClusterDiscovery.ask(
+                try ConnectionString(address), ["cairnLayout": 1, "$db": "admin"],
+                on: MultiThreadedEventLoopGroup.singleton.next(), timeout: .milliseconds(1_500))
+        } catch {
+            throw NodeCommandFailure("\(error); \(advice)")
+        }
+        guard let layout = ClusterLayout(document: reply) else {
+            throw NodeCommandFailure("what answered at \(address) is no Cairn node; \(advice)")
+        }
+        return layout
+    }
+
+    func status() async throws -> ClusterStatus {
+        _ = try await layout()
+        return try await ClusterStatus.fetch(
+            from: try ConnectionString(address), on: MultiThreadedEventLoopGroup.singleton.next())
+    }
+
+    /// Shows how many replicas the node still holds until there are none.
+    func waitUntilEmpty(_ node: Int, _ patience: PatienceOption) async throws {
+        let deadline = ContinuousClock.now + .seconds(patience.wait)
+        var total = 0
+        var last: Int?
+        while true {
+            let left = try? await ask(["cairnNodeGroups": 1, "node": .int64(Int64(node))])["groups"]?.asArray?.count
+            if let left {
+                total = max(total, left)
+                if left != last {
+                    report("node \(node): \(total - left) of \(total) replicas moved", done: total - left, of: total)
+                }
+                last = left
+                if left == 0 { return }
+            }
+            guard ContinuousClock.now < deadline else {
+                throw NodeCommandFailure(
+                    "node \(node) still holds \(last.map { "\($0)" } ?? "an unknown number of") replicas after "
+                        + "\(patience.wait) s; the move goes on, run the command again to watch it")
+            }
+            try await Task.sleep(for: .milliseconds(250))
+        }
+    }
+
+    func report(_ text: String, done: Int, of total: Int) {
+        if isatty(STDERR_FILENO) == 1, total > 0 {
+            let filled = 30 * done / total
+            let bar = String(repeating: "#", count: filled) + String(repeating: ".", count: 30 - filled)
+            FileHandle.standardError.write(Data("\r[\(bar)] \(text)\(done == total ? "\n" : "")".utf8))
+        } else {
+            print(text)
+        }
+    }
+}
+
+/// Why a command about nodes was not carried out; the exit code is 1.
+struct NodeCommandFailure: Error, CustomStringConvertible {
+    let description: String
+
+    init(_ description: String) { self.description = description }
+}
+
+/// How long a command waits for what it started.
+struct PatienceOption: ParsableArguments {
+    @Option(help: ArgumentHelp("Give up watching after this long; the move goes on.", valueName: "seconds"))
+    var wait = 600
+}
