@@ -249,9 +249,11 @@ def test_buckets_on_preferred_numbers(db):
 def test_collection_statistics_as_a_stage(db):
     db.s.insert_many([{"_id": i} for i in range(100)])
     stages = [{"$collStats": {"count": {}, "storageStats": {}}}]
-    found = next(db.s.aggregate(stages))
-    assert (found["ns"], found["count"], found["storageStats"]["nindexes"]) == (f"{db.name}.s", 100, 1)
-    assert list(db.s.aggregate([*stages, {"$project": {"n": "$storageStats.count"}}])) == [{"n": 100}]
+    shards = list(db.s.aggregate(stages))
+    assert {(shard["ns"], shard["storageStats"]["nindexes"]) for shard in shards} == {(f"{db.name}.s", 1)}
+    assert sum(shard["count"] for shard in shards) == 100
+    total = {"$group": {"_id": None, "n": {"$sum": "$storageStats.count"}}}
+    assert list(db.s.aggregate([*stages, total])) == [{"_id": None, "n": 100}]
     assert failing(db, [{"$collStats": {"count": {}}}], source="none") == 26
 
 

@@ -104,10 +104,10 @@ def test_numeric_ordering(db):
     assert found == ["a1", "a9", "a10", "a100"]
 
 
-def test_what_is_not_supported_is_refused(db):
-    for options in ({"locale": "sv"}, {"locale": "en", "strength": 5}, {"locale": "en", "alternate": "shifted"}, {"locale": "en", "caseFirst": "upper"}):
+def test_what_is_no_collation_is_refused(db):
+    for options in ({"locale": "xx"}, {"locale": "en", "strength": 1, "backwards": True}):
         with pytest.raises(OperationFailure) as caught:
             db.words.find_one({"w": "a"}, collation=options)
-        assert caught.value.code == 115, options
-        assert code(db.words.create_index, "w", collation=options) == 115
+        assert caught.value.code == 2, options
+        assert code(db.words.create_index, "w", collation=options) == 2
     assert code(db.words.find_one, {}, collation={"locale": "en", "strength": 12}) == 2
