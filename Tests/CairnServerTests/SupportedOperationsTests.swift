@@ -6,8 +6,9 @@ import Testing
 @testable import CairnQuery
 @testable import CairnServer
 
-/// The page that says what of MongoDB 8.0's language is supported is made from the code: every name is put to the parsers, and what
-/// they say goes into the table. After an intended change, run with `CAIRN_REWRITE=1` and commit the difference.
+/// The page that says what of MongoDB 8.0's language is supported is made from the code: every name is put to the
+/// parsers, and what they say goes into the table. After an intended change, run with `CAIRN_REWRITE=1` and commit the
+/// difference.
 @Suite("The page of supported operations")
 struct SupportedOperationsTests {
     private static let repository = URL(fileURLWithPath: #filePath)

@@ -3,7 +3,7 @@ import CairnFiles
 
 /// A value in a key of a tablet: its ``KeyEncoding``, or of a long one the beginning and a digest of the whole.
 ///
-/// So a value may be as long as a document. Equality is exact, and so is the order, but among values that agree in
+/// So a value may be as long as a document. Equality is exact, and so is the order, except among values that agree in
 /// their first ``bytesMax`` bytes. No encoding begins with another one, so the beginning alone never reads as a value.
 public enum StoredValue {
     static let bytesMax = 256 << 10

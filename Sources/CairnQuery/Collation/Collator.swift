@@ -2,8 +2,6 @@ import Synchronization
 internal import _FoundationICU
 
 /// ICU's collator for a locale and its options. The toolchain brings ICU, and a release has it linked in.
-///
-/// Safety: the handle is not changed once it is made, and ICU lets any number of threads make keys with it.
 @safe
 final class Collator: Sendable {
     /// Nil leaves an option to the locale.
@@ -25,6 +23,7 @@ final class Collator: Sendable {
     let locale: String
     /// With every option, and the locale that the rules come from: collators that agree in this make the same keys.
     let rules: Options
+    // Safe: it is not changed after `init`, and ICU lets any number of threads make keys with it.
     private nonisolated(unsafe) let handle: OpaquePointer
 
     private static let known = Mutex<[Options: Collator]>([:])

@@ -5,11 +5,9 @@ import Synchronization
 ///
 /// PCRE2's own match limit begins anew at each place of the text and does not count what a loop like `a*` passes over.
 /// So the pattern is compiled with a callout before each of its items, which counts for the ``WorkMeter``.
-///
-/// Safety: compiled code does not change after it is shared, and PCRE2 lets any number of threads match with it.
 @safe
 final class RegexCode: Sendable {
-    /// Steps of one search, beside ``stepsPerByte``. It is the match limit that PCRE2 has in MongoDB.
+    /// Steps of one search, beside ``stepsPerByte``.
     private static let stepsMax = 10_000_000
     private static let stepsPerByte = 8
     /// What a search may keep of the places to go back to: without asking, and at most.
@@ -18,6 +16,7 @@ final class RegexCode: Sendable {
     /// Steps after which the JIT is worth its price. Most patterns meet a few short strings and are gone.
     private static let stepsBeforeJIT = 2_000
 
+    // Safe: it is not changed after `init` (the JIT works on a copy), and any number of threads may match with it.
     private nonisolated(unsafe) let code: OpaquePointer
     private let groups: Int
     private let cost: Cost

@@ -26,8 +26,8 @@ extension Document {
         return fillingEmptyTimestamps(with: time)
     }
 
-    /// The document as it is stored: a field of the top level that holds `Timestamp(0, 0)` gets the time at which it is written. `_id` keeps
-    /// what it is given.
+    /// The document as it is stored: a field of the top level that holds `Timestamp(0, 0)` gets the time at which it is
+    /// written. `_id` keeps what it is given.
     public func fillingEmptyTimestamps(with now: @autoclosure () -> Timestamp) -> Document {
         func isEmpty(_ element: Element) -> Bool {
             guard element.type == .timestamp, element.name != "_id", case .timestamp(let time) = element.value else {

@@ -1,5 +1,5 @@
-// The commands on documents, collections and indexes, with the fields that MongoDB 8 documents for them. A field that Cairn cannot
-// obey is declared all the same: the command that meets it says so, which is more use than "unknown".
+// The commands on documents, collections and indexes, with the fields that MongoDB 8 documents for them. A field that
+// Cairn cannot obey is declared all the same: the command that meets it says so, which is more use than "unknown".
 extension CommandFields {
     /// By the name in `CommandTable`.
     static let all: [String: CommandFields] = documents.merging(collections) { own, _ in own }
