@@ -22,6 +22,8 @@ final class LoopTurns {
     /// When the present turn began to work; 0 while it has not.
     private var began: UInt64 = 0
     private var waiting: Deque<() -> Void> = []
+    /// What all goes on in the next turn, ahead of ``waiting``.
+    private var forNextTurn: [() -> Void] = []
     /// Whether somebody tells this object of the ends of turns; without, it has to guess.
     private var isObserved = false
     private var isScheduled = false
@@ -35,6 +37,13 @@ final class LoopTurns {
 
     /// A turn above this is worth a line in the log.
     var longNanoseconds: UInt64 = 100_000_000
+
+    /// The first try at a timer that is not due before the loop has run out of tasks.
+    var firstDelay = TimeAmount.microseconds(20)
+    private static let delayMax = TimeAmount.milliseconds(20)
+
+    // Safety: each thread reaches only its own value.
+    private nonisolated(unsafe) static let ofThread = ThreadSpecificVariable<LoopTurns>()
 
     init(eventLoop: any EventLoop, histogram: HoldHistogram) {
         self.eventLoop = eventLoop
@@ -63,21 +72,39 @@ final class LoopTurns {
         schedule()
     }
 
+    /// Runs `work` once the calling loop has looked at its sockets, however much else waits. It is for the next piece
+    /// of a long frame, which has heartbeats behind it.
+    ///
+    /// Timers of their own would not do: while one connection writes its piece, that of another becomes due.
+    static func inNextTurn(of eventLoop: any EventLoop, _ work: @escaping () -> Void) {
+        guard let turns = unsafe ofThread.currentValue else {
+            eventLoop.assumeIsolated().scheduleTask(in: .microseconds(20), work)
+            return
+        }
+        turns.forNextTurn.append(work)
+        turns.schedule()
+    }
+
     /// Sees to it that the loop comes back to what waits: a timer that is not due yet has it look at its sockets first,
     /// and not sleep there.
-    private func schedule() {
+    private func schedule(after delay: TimeAmount? = nil) {
         guard !isScheduled else { return }
         isScheduled = true
+        let delay = delay ?? firstDelay
         let bound = NIOLoopBound((self, number), eventLoop: eventLoop)
-        eventLoop.scheduleTask(in: .microseconds(20)) {
+        eventLoop.scheduleTask(in: delay) {
             let (turns, number) = bound.value
             turns.isScheduled = false
-            // Other work may have taken so long that the timer is due within the same turn.
-            if turns.isObserved, turns.number == number { turns.schedule() } else { turns.goOn() }
+            guard turns.isObserved, turns.number == number else { return turns.goOn() }
+            // It was due within the same turn. On a slow machine the same delay would be so again and again.
+            turns.schedule(after: min(delay * 2, Self.delayMax))
         }
     }
 
     private func goOn() {
+        let first = forNextTurn
+        forNextTurn = []
+        for work in first { work() }
         var count = waiting.count
         while count > 0, let work = waiting.popFirst() {
             count -= 1
@@ -111,6 +138,7 @@ final class LoopTurns {
 
         func observe(_ turns: LoopTurns, of eventLoop: any EventLoop) {
             let bound = NIOLoopBound(turns, eventLoop: eventLoop)
+            unsafe LoopTurns.ofThread.currentValue = turns
             let id = ObjectIdentifier(eventLoop)
             loops.withLock { $0.append((id, { bound.value.end(taskNanoseconds: $0) })) }
         }

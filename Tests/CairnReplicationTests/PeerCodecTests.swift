@@ -33,6 +33,24 @@ struct PeerCodecTests {
         return collector.frames[0].frame
     }
 
+    @Test(arguments: [[2 << 20], [3, 2 << 20], [2 << 20, 3], [2 << 20, 2 << 20]])
+    func F02_aLargeEntryThatIsNotCopiedMakesTheSameFrame(sizes: [Int]) {
+        var random = SeededGenerator(seed: 3)
+        let entries = sizes.enumerated().map { place, size in
+            Entry(term: Term(5), index: LogIndex(UInt64(place + 1)), kind: .normal, payload: random.bytes(size)[...])
+        }
+        let kind = Message.Kind.append(previous: .zero, commit: .zero, entries: entries)
+        let collector = FrameCollector()
+        var builder = FrameBuilder(cluster: 42, node: sender, peer: receiver, channel: .raft)
+        builder.add(Message(from: sender, to: receiver, term: Term(5), kind: .staleTerm), of: GroupID(1), to: collector)
+        builder.add(Message(from: sender, to: receiver, term: Term(5), kind: kind), of: GroupID(2), to: collector)
+        builder.finish(collector)
+        let (short, long) = ((GroupID(1), Message.Kind.staleTerm), (GroupID(2), kind))
+        let wanted = sizes.last == 3 ? [frame([short, long])] : [frame([short]), frame([long])]
+        let isSame = collector.frames.map(\.frame) == wanted
+        #expect(isSame, "lengths: \(collector.frames.map(\.frame.count))")
+    }
+
     var entries: [Entry] {
         [
             Entry(term: Term(3), index: LogIndex(8), kind: .empty, payload: []),

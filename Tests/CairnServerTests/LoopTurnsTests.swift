@@ -59,6 +59,48 @@ import Testing
         try await group.shutdownGracefully()
     }
 
+    /// The numbers of the turns in which each of two senders wrote its pieces.
+    private func turnsOfPieces(firstDelay: TimeAmount) async throws -> [[UInt64]] {
+        let observer = LoopTurns.Observer()
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1, metricsDelegate: observer)
+        let eventLoop = group.next()
+        let found: [[UInt64]] = try await eventLoop.flatSubmit {
+            let turns = LoopTurns(eventLoop: eventLoop, histogram: HoldHistogram())
+            turns.firstDelay = firstDelay
+            observer.observe(turns, of: eventLoop)
+            let done = eventLoop.makePromise(of: [[UInt64]].self)
+            var numbers: [[UInt64]] = [[], []]
+            func piece(of sender: Int) {
+                // Longer than the delay, as a real one.
+                let until = NIODeadline.now() + .microseconds(200)
+                while NIODeadline.now() < until {}
+                numbers[sender].append(turns.number)
+                if numbers[sender].count < 10 {
+                    LoopTurns.inNextTurn(of: eventLoop) { piece(of: sender) }
+                } else if numbers.allSatisfy({ $0.count == 10 }) {
+                    done.succeed(numbers)
+                }
+            }
+            // The first turn is not watched.
+            func begin() {
+                guard turns.number == 0 else { return (0..<2).forEach(piece) }
+                eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(1), begin)
+            }
+            begin()
+            return done.futureResult
+        }.get()
+        try await group.shutdownGracefully()
+        return found
+    }
+
+    /// A delay of a nanosecond is over before the timer is set, as the usual one is on a slow machine.
+    @Test(arguments: [TimeAmount.microseconds(20), .nanoseconds(1)])
+    func F02_theLoopLooksAtItsSocketsBetweenTwoPiecesOfOneSender(firstDelay: TimeAmount) async throws {
+        for numbers in try await turnsOfPieces(firstDelay: firstDelay) {
+            #expect(Set(numbers).count == 10, "\(numbers)")
+        }
+    }
+
     @Test func aHistogramCountsUpToEachBound() {
         let histogram = HoldHistogram()
         for nanoseconds in [1_000, 64_000, 65_000, 5_000_000_000] as [UInt64] { histogram.add(nanoseconds) }

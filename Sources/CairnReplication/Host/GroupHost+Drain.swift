@@ -134,9 +134,7 @@ extension GroupHost {
 
     func send(_ message: Message, of group: GroupID) {
         guard let link = links.firstIndex(where: { $0.peer == message.to }) else { return }
-        links[link].raft.add(group: group, byteCount: RaftMessageCodec.byteCount(of: message), to: transport) { frame in
-            RaftMessageCodec.append(message, to: &frame)
-        }
+        links[link].raft.add(message, of: group, to: transport)
     }
 
     func send(_ message: SnapshotMessage, to peer: NodeID, of group: GroupID) {

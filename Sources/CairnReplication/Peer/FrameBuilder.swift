@@ -1,3 +1,4 @@
+import CairnFiles
 import CairnRaft
 
 /// Gathers the messages for one peer and channel into frames.
@@ -5,6 +6,9 @@ import CairnRaft
 /// The bytes of a message are appended where they will be sent from, so that an entry's payload is copied once. A full
 /// frame goes out as soon as it is full; the rest goes out with ``finish(_:)``.
 struct FrameBuilder {
+    /// To copy a longer payload into new pages, once for each follower, would hold the loop.
+    static let copiedBytesMax = 1 << 20
+
     let peer: NodeID
     let channel: PeerChannel
     private let cluster: UInt64
@@ -38,6 +42,23 @@ struct FrameBuilder {
         count += 1
     }
 
+    /// Adds a Raft message. The payload of a large last entry is not copied: it ends the frame, which goes out at once.
+    @inline(__always)
+    mutating func add(_ message: Message, of group: GroupID, to transport: any PeerTransport) {
+        let byteCount = RaftMessageCodec.byteCount(of: message)
+        guard byteCount > Self.copiedBytesMax, case .append(_, _, let entries) = message.kind,
+            let tail = entries.last?.payload, tail.count > Self.copiedBytesMax
+        else {
+            return add(group: group, byteCount: byteCount, to: transport) { RaftMessageCodec.append(message, to: &$0) }
+        }
+        finish(transport)
+        add(group: group, byteCount: byteCount - tail.count, to: transport) {
+            RaftMessageCodec.append(message, withLastPayload: false, to: &$0)
+        }
+        frame.setInteger(UInt32(frame.count + tail.count - PeerCodec.headerBytes - 4), at: PeerCodec.headerBytes)
+        transport.send(seal(followedBy: tail), followedBy: tail, to: peer, over: channel)
+    }
+
     private mutating func begin(byteCount: Int) {
         frame = []
         frame.reserveCapacity(max(lastBytes, PeerCodec.headerBytes + byteCount + 64))
@@ -55,15 +76,21 @@ struct FrameBuilder {
     /// Sends what was gathered, if anything.
     mutating func finish(_ transport: any PeerTransport) {
         guard count > 0 else { return }
-        precondition(frame.count <= PeerCodec.bytesMax, "a frame of \(frame.count) bytes")
-        frame.setInteger(UInt32(frame.count - PeerCodec.headerBytes), at: 32)
+        transport.send(seal(followedBy: nil), to: peer, over: channel)
+    }
+
+    /// Fills in the header of what was gathered, and hands that over.
+    private mutating func seal(followedBy tail: ArraySlice<UInt8>?) -> [UInt8] {
+        let byteCount = frame.count + (tail?.count ?? 0)
+        precondition(byteCount <= PeerCodec.bytesMax, "a frame of \(byteCount) bytes")
+        frame.setInteger(UInt32(byteCount - PeerCodec.headerBytes), at: 32)
         frame.setInteger(count, at: 36)
-        frame.setInteger(
-            PeerCodec.checksum(header: frame[..<40], body: frame[PeerCodec.headerBytes...]), at: 40)
+        let checksum = PeerCodec.checksum(header: frame[..<40], body: frame[PeerCodec.headerBytes...])
+        frame.setInteger(tail.map { CRC32C.checksum($0, extending: checksum) } ?? checksum, at: 40)
         lastBytes = min(frame.count + frame.count / 4, 1 << 20)
         let sent = frame
         frame = []
         count = 0
-        transport.send(sent, to: peer, over: channel)
+        return sent
     }
 }

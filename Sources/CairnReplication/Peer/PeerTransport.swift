@@ -8,4 +8,13 @@ public import CairnRaft
 public protocol PeerTransport: AnyObject {
     /// Queues one frame that ``PeerCodec`` made. Never blocks, never fails loudly.
     func send(_ frame: [UInt8], to peer: NodeID, over channel: PeerChannel)
+
+    /// Queues the frame that is `head` followed by `tail`, a large entry's payload that is better not copied.
+    func send(_ head: [UInt8], followedBy tail: ArraySlice<UInt8>, to peer: NodeID, over channel: PeerChannel)
+}
+
+extension PeerTransport {
+    public func send(_ head: [UInt8], followedBy tail: ArraySlice<UInt8>, to peer: NodeID, over channel: PeerChannel) {
+        send(head + tail, to: peer, over: channel)
+    }
 }

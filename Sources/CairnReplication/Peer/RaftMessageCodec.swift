@@ -24,7 +24,8 @@ enum RaftMessageCodec {
         return bytes
     }
 
-    static func append(_ message: Message, to frame: inout [UInt8]) {
+    /// - Parameter withLastPayload: false leaves the bytes of an append's last entry to the caller.
+    static func append(_ message: Message, withLastPayload: Bool = true, to frame: inout [UInt8]) {
         @inline(__always)
         func head(_ kind: Kind) {
             frame.append(kind.rawValue)
@@ -45,7 +46,7 @@ enum RaftMessageCodec {
                 frame.appendInteger(entry.term.rawValue)
                 frame.append(entry.kind.rawValue)
                 frame.appendInteger(UInt32(entry.payload.count))
-                frame.append(contentsOf: entry.payload)
+                if withLastPayload || entry.index != entries.last?.index { frame.append(contentsOf: entry.payload) }
             }
         case .appendResponse(let match):
             head(.appendResponse)

@@ -62,8 +62,7 @@ final class LongCalls {
             ? LinkFrame.buffer(kind: kind, call: call, payload: bytes) : Self.piece(start..<end, of: bytes, call: call)
         let loop = channel.eventLoop
         channel.writeAndFlush(frame).assumeIsolated().whenSuccess { [self] in
-            // By a timer, so that the loop looks at its sockets in between.
-            loop.assumeIsolated().scheduleTask(in: .microseconds(20)) { [self] in
+            LoopTurns.inNextTurn(of: loop) { [self] in
                 guard end == bytes.count else { return write(from: end) }
                 encoded.removeFirst()
                 underWay -= 1

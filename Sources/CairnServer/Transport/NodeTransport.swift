@@ -24,4 +24,9 @@ final class NodeTransport: PeerTransport {
             connection.eventLoop.execute { connection.assumeIsolated { $0.send(kind, frame) } }
         }
     }
+
+    func send(_ head: [UInt8], followedBy tail: ArraySlice<UInt8>, to peer: NodeID, over channel: PeerChannel) {
+        guard channel == .raft else { return send(head + tail, to: peer, over: channel) }
+        raft[peer]?.onLoop { $0.sendRaftFrame(head, followedBy: tail) }
+    }
 }

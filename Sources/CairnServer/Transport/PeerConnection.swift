@@ -105,6 +105,14 @@ actor PeerConnection {
         _ = write(kind, payload)
     }
 
+    /// As ``send(_:_:)``, for a long Raft frame in two parts.
+    func sendRaftFrame(_ head: [UInt8], followedBy tail: ArraySlice<UInt8>) {
+        guard !barrier.stopsSending(to: peer), let channel = channel(withRoomFor: head.count + tail.count) else {
+            return
+        }
+        writeInPieces(raftFrame: [head[...], tail], to: channel)
+    }
+
     /// Sends a request; `answer` is called once, on this connection's loop, perhaps before this returns.
     ///
     /// - Parameter deadline: when to give up, by the loop's monotonic clock, in nanoseconds; seen to within 100 ms.
@@ -267,19 +275,20 @@ actor PeerConnection {
         }
     }
 
+    private func channel(withRoomFor byteCount: Int) -> (any Channel)? {
+        channel?.isWritable == true && queuedBytes + byteCount <= Self.queuedBytesMax ? channel : nil
+    }
+
     private func write(_ kind: LinkFrameKind, call: UInt64? = nil, _ payload: [UInt8]) -> Bool {
-        guard let channel, channel.isWritable, queuedBytes + payload.count <= Self.queuedBytesMax else { return false }
+        guard let channel = channel(withRoomFor: payload.count) else { return false }
         if kind == .raft, payload.count > LargeMessages.byteCount {
-            let isFirst = pieces.isEmpty
-            enqueue(Array(buffer: LinkFrame.raftHeader(payloadCount: payload.count)))
-            enqueue(payload)
-            if isFirst { writePiece(to: channel) }
+            writeInPieces(raftFrame: [payload[...]], to: channel)
             return true
         }
         var buffer = channel.allocator.buffer(capacity: LinkFrame.headerByteCount + 8 + payload.count)
         LinkFrame.append(kind: kind, call: call, payload: payload, to: &buffer)
         guard pieces.isEmpty else {
-            enqueue(Array(buffer: buffer))
+            enqueue(Array(buffer: buffer)[...])
             return true
         }
         if kind == .raft {
@@ -300,14 +309,23 @@ actor PeerConnection {
         return true
     }
 
-    private func enqueue(_ bytes: [UInt8]) {
-        pieces.append(bytes[...])
+    private func writeInPieces(raftFrame parts: [ArraySlice<UInt8>], to channel: any Channel) {
+        let isFirst = pieces.isEmpty
+        enqueue(Array(buffer: LinkFrame.raftHeader(payloadCount: parts.reduce(0) { $0 + $1.count }))[...])
+        for part in parts { enqueue(part) }
+        if isFirst { writePiece(to: channel) }
+    }
+
+    private func enqueue(_ bytes: ArraySlice<UInt8>) {
+        pieces.append(bytes)
         queuedBytes += bytes.count
     }
 
     /// Gives the socket the next bytes, and more when it has taken them. To copy 16 MiB into new memory at once would
     /// hold the loop, once for each follower.
-    private func writePiece(to channel: any Channel) {
+    ///
+    /// - Parameter end: of its share of this turn. One piece a turn would keep heartbeats waiting on a busy loop.
+    private func writePiece(to channel: any Channel, until end: NIODeadline = .now() + .milliseconds(1)) {
         guard channel === self.channel else { return }
         var buffer = channel.allocator.buffer(capacity: Self.pieceBytes)
         while buffer.readableBytes < Self.pieceBytes, let next = pieces.popFirst() {
@@ -317,8 +335,8 @@ actor PeerConnection {
         queuedBytes -= buffer.readableBytes
         guard !pieces.isEmpty else { return channel.writeAndFlush(buffer, promise: nil) }
         channel.writeAndFlush(buffer).whenSuccess { [self] in
-            // By a timer, so that the loop looks at its sockets in between.
-            eventLoop.scheduleTask(in: .microseconds(20)) { [self] in assumeIsolated { $0.writePiece(to: channel) } }
+            guard NIODeadline.now() >= end else { return assumeIsolated { $0.writePiece(to: channel, until: end) } }
+            LoopTurns.inNextTurn(of: eventLoop) { [self] in assumeIsolated { $0.writePiece(to: channel) } }
         }
     }
 }
