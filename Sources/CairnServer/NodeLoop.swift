@@ -109,9 +109,9 @@ actor NodeLoop {
     func start(siblings: [NodeLoop], makeGateway: @Sendable (isolated NodeLoop) -> any GroupGateway) {
         self.siblings = siblings
         clock.afterWork = { [unowned self] in assumeIsolated { $0.setNeedsFlush() } }
-        let threads = shared.longQueryThreads
+        // The router's short work is to copy long answers. Each thread holds one, so there are no more than cores.
         let workers = LoopReaderPool(
-            threads: threads, longThreads: threads, eventLoop: eventLoop, clock: clock)
+            threads: LargeMessages.threads, longThreads: shared.longQueryThreads, eventLoop: eventLoop, clock: clock)
         var options = RouterOptions()
         options.queryMemory = shared.queryMemory
         options.stageMemory = shared.stageMemory

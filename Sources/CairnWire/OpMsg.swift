@@ -143,6 +143,21 @@ public struct OpMsg: Sendable {
         if checksummed { bytes.appendInt32(Int32(bitPattern: CRC32C.checksum(bytes[...]))) }
         return bytes
     }
+
+    /// The same bytes as ``encoded(requestID:responseTo:)``, in parts that share those of the body where they can.
+    package func encodedInParts(requestID: Int32, responseTo: Int32) -> [ArraySlice<UInt8>] {
+        guard sequences.isEmpty, !flags.contains(.checksumPresent) else {
+            return [encoded(requestID: requestID, responseTo: responseTo)[...]]
+        }
+        let bodyBytes = body.byteCount + appendix.elementBytes.count
+        var head: [UInt8] = []
+        MessageHeader(requestID: requestID, responseTo: responseTo, opCode: .message).append(to: &head)
+        head.appendInt32(Int32(bitPattern: flags.rawValue))
+        head.append(0)
+        head.replaceInt32(at: 0, with: Int32(head.count + bodyBytes))
+        head.appendInt32(Int32(bodyBytes))
+        return [head[...], body.elementBytes, appendix.elementBytes + [0]]
+    }
 }
 
 /// The checksum of OP_MSG.

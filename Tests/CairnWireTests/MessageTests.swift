@@ -27,6 +27,15 @@ import Testing
         #expect(frames.map(Array.init) == messages)
     }
 
+    @Test(arguments: [[], .moreToCome, .checksumPresent] as [OpMsg.Flags], [[:], ["ok": 1.0]] as [Document])
+    func theBytesOfAMessageAreTheSameInParts(flags: OpMsg.Flags, appendix: Document) {
+        for body in [[:], ["text": "granite", "inner": ["n": 1]]] as [Document] {
+            let message = OpMsg(flags: flags, body: body, appendix: appendix)
+            let parts = message.encodedInParts(requestID: 7, responseTo: 9)
+            #expect(Array(parts.joined()) == message.encoded(requestID: 7, responseTo: 9))
+        }
+    }
+
     @Test(arguments: [0, 15, -1, 48_000_001, Int32.max, Int32.min])
     func E01_aLengthThatCannotBeIsRefusedBeforeMemoryIsTaken(length: Int32) {
         var decoder = FrameDecoder()

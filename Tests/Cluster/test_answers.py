@@ -240,7 +240,6 @@ def test_the_code_of(db, mistake):
     assert code(db.command, command) == expected
 
 
-@pytest.mark.largest_documents
 def test_the_code_of_too_large_a_distinct(collection):
     collection.insert_many([{"v": f"{n}" + "x" * (1 << 20)} for n in range(17)])
     assert code(collection.distinct, "v") == 17217

@@ -117,9 +117,11 @@ final class ClientConnection {
     }
 
     /// A long answer in pieces.
-    static func pieces(of bytes: [UInt8]) -> [ByteBuffer] {
-        stride(from: 0, to: bytes.count, by: pieceBytes).map { start in
-            ByteBuffer(bytes: bytes[start..<min(start + pieceBytes, bytes.count)])
+    static func pieces(of parts: [ArraySlice<UInt8>]) -> [ByteBuffer] {
+        parts.flatMap { part in
+            stride(from: part.startIndex, to: part.endIndex, by: pieceBytes).map { start in
+                ByteBuffer(bytes: part[start..<min(start + pieceBytes, part.endIndex)])
+            }
         }
     }
 

@@ -55,12 +55,30 @@ struct ClientEnvelope: Sendable {
         switch kind {
         case .query: bytes = OpReply.encoded(document: reply, requestID: number, responseTo: answered ?? requestID)
         case .message(let flags):
-            var flags = flags.intersection(.checksumPresent)
-            if isMoreToCome { flags.insert(.moreToCome) }
-            bytes = OpMsg(flags: flags, body: reply, appendix: appendix)
+            bytes = OpMsg(flags: flags.ofAnswer(isMoreToCome: isMoreToCome), body: reply, appendix: appendix)
                 .encoded(requestID: number, responseTo: answered ?? requestID)
         }
         guard let compressor, let packed = try? OpCompressed.pack(bytes, with: compressor) else { return bytes }
         return packed
+    }
+
+    /// The same bytes for a long answer, which is not copied unless it has to be packed.
+    func encodeInParts(
+        _ reply: Document, appendix: Document, requestID number: Int32, responseTo answered: Int32, isMoreToCome: Bool
+    ) -> [ArraySlice<UInt8>] {
+        guard case .message(let flags) = kind, compressor == nil else {
+            let whole = encode(
+                reply, appendix: appendix, requestID: number, responseTo: answered, isMoreToCome: isMoreToCome)
+            return [whole[...]]
+        }
+        return OpMsg(flags: flags.ofAnswer(isMoreToCome: isMoreToCome), body: reply, appendix: appendix)
+            .encodedInParts(requestID: number, responseTo: answered)
+    }
+}
+
+extension OpMsg.Flags {
+    /// Those of the answer to a request that has these.
+    fileprivate func ofAnswer(isMoreToCome: Bool) -> Self {
+        intersection(.checksumPresent).union(isMoreToCome ? .moreToCome : [])
     }
 }

@@ -230,7 +230,9 @@ extension NodeLoop {
     /// Writes an answer. What a turn of the loop has for a connection leaves in one system call at the turn's end, or as soon as it is
     /// worth one: a client that waited for the end would have nothing to do, and nothing to ask, meanwhile.
     func write(_ bytes: [UInt8], to connection: ClientConnection) {
-        if bytes.count > LargeMessages.byteCount { return write(ClientConnection.pieces(of: bytes), to: connection) }
+        guard bytes.count <= LargeMessages.byteCount else {
+            return write(ClientConnection.pieces(of: [bytes[...]]), to: connection)
+        }
         traffic.bytesOut += bytes.count
         let isFirst = connection.outgoing.readableBytes == 0
         connection.append(bytes)

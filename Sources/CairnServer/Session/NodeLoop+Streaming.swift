@@ -38,7 +38,7 @@ extension NodeLoop {
                 let pieces = await LargeMessages.apart {
                     [envelope = request.envelope, reply, responseTo, isMoreToCome = next != nil] in
                     ClientConnection.pieces(
-                        of: envelope.encode(
+                        of: envelope.encodeInParts(
                             reply, appendix: appendix, requestID: number, responseTo: responseTo,
                             isMoreToCome: isMoreToCome))
                 }

@@ -12,9 +12,12 @@ enum LargeMessages {
     static let unsentBytesMax: SocketOptionValue = 256 << 10
     static let unsentBytes = ChannelOptions.Types.SocketOption(level: .tcp, name: .init(rawValue: TCP_NOTSENT_LOWAT))
 
-    /// Does `work` on a thread of the process for short work: a query may hold one of those for long ones for hours.
+    /// The process's threads for short work, one a core. A query may hold one of those for long work for hours.
+    static var threads: NIOThreadPool { .singleton }
+
+    /// Does `work` on one of ``threads``.
     static func apart(_ work: @escaping @Sendable () -> Void) {
-        NIOThreadPool.singleton.submit { _ in
+        threads.submit { _ in
             LoopReaderPool.yieldToOthers(by: 5)
             work()
         }

@@ -25,6 +25,8 @@ extension Router {
             var seen: [Value: Value] = [:]
             for reply in replies {
                 guard let values = try reply.body.list("values") else { continue }
+                // Values are hashed more than once, which takes longer than to copy them.
+                try WorkMeter.count(bytes: 8 * reply.body.byteCount)
                 for value in values {
                     try WorkMeter.count(8)
                     let key = collation?.folded(value) ?? value
