@@ -88,6 +88,24 @@ import Testing
         try engine.close()
     }
 
+    @Test func aValueOfMegabytesComesToTheCacheWhenItIsRead() throws {
+        var options = options()
+        let cache = BlockCache(capacityBytes: 256 << 20)
+        options.blockCache = cache
+        let engine = try Engine.open(
+            directory: "/e", fileSystem: SimulatedFileSystem(seed: 1), options: options,
+            background: ManualBackgroundExecutor())
+        let size = 2 << 20
+        var batch = WriteBatch()
+        batch.put(EngineFaultTests.key(1), Array(repeating: 7, count: size))
+        try engine.apply(batch, at: Version(1), mark: 1)
+        try engine.flush()
+        #expect(cache.usedBytes < size)
+        #expect(try engine.get(EngineFaultTests.key(1))?.count == size)
+        #expect(cache.usedBytes > size)
+        try engine.close()
+    }
+
     /// Each former version of a large document has a block of its own. They would fill the cache, and a walk would read
     /// them all.
     @Test func ofALargeValueThatChangesOnlyTheNewestIsKeptInMemoryAndRead() throws {

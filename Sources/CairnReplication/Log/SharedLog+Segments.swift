@@ -220,7 +220,8 @@ extension SharedLog {
                     guard state.spares.isEmpty, hasRoomForSpares else { return false }
                     state.sparesMade += 1
                     let path = directoryPath + "/" + Self.sparePrefix + String(state.sparesMade)
-                    state.filling = (try fileSystem.create(path), path, 0)
+                    // Past the page cache: nobody reads the zeros, and a write that comes waits while pages are found.
+                    state.filling = (try fileSystem.createStream(path), path, 0)
                 }
                 guard let (file, path, bytes) = state.filling else { return false }
                 let part = min(UInt64(options.segmentBytes) - bytes, 1 << 20)

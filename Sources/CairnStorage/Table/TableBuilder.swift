@@ -116,13 +116,17 @@ struct TableBuilder {
         hashes.append(hash)
     }
 
+    /// A larger block comes to the cache when somebody reads it. Unasked it would push hundreds of others out, and to
+    /// copy it into new pages takes longer than to write it.
+    private static let cachedBytesMax = 1 << 20
+
     private mutating func finishBlock() throws(FileError) {
         block.finish()
         let count = block.bytes.count
         let handle = try writeBlock()
         // Of a large document that changes often, former versions would fill the cache, and hardly anybody asks for
         // them.
-        if let cache, isInMemory(), isBlockCurrent || count < BlockBuilder.largeBytes {
+        if let cache, isInMemory(), count < (isBlockCurrent ? Self.cachedBytesMax : BlockBuilder.largeBytes) {
             // Of its own size: the builder's buffer has room to spare, and is used again.
             var copy: [UInt8] = []
             copy.reserveCapacity(count)
