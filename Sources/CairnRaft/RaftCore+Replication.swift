@@ -75,11 +75,17 @@ extension RaftCore {
             switch peers[offset].phase {
             case .snapshot: return
             case .probe: if peers[offset].isPaused { return }
-            case .replicate: if peers[offset].window.isFull { return }
+            case .replicate:
+                if peers[offset].window.isFull { return }
+                // An append that is owed finds out whether those before it were lost.
+                let isBehind = next <= log.committed && !peers[offset].owesAppend
+                if isBehind, peers[offset].window.bytes >= options.catchUpBytesMax { return }
             }
             guard next <= last || peers[offset].owesAppend else { return }
             let previous = next.previous
-            guard let previousTerm = log.term(at: previous) else { return askForSnapshot(toPeerAt: offset) }
+            guard let previousTerm = log.term(at: previous), !prefersSnapshot(for: peers[offset]) else {
+                return askForSnapshot(toPeerAt: offset)
+            }
             var entries: [Entry] = []
             if next <= last {
                 do throws(RaftLogError) {
@@ -109,9 +115,19 @@ extension RaftCore {
                 for entry in entries { bytes += entry.chargedBytes }
                 peers[offset].window.add(last: end, bytes: bytes)
                 peers[offset].next = end.next
+                // Old entries come from the disk: one append of them a Ready, so that the host can pause in between.
+                if end < log.committed {
+                    needsReplication = true
+                    return
+                }
             case .snapshot: return
             }
         }
+    }
+
+    private func prefersSnapshot(for peer: Progress) -> Bool {
+        fillsLearnersBySnapshot && peer.next.previous == .zero && peer.phase == .probe && !peer.hasFailedSnapshot
+            && !configuration.isVoter(peer.node)
     }
 
     /// A follower has lost its state and not its log: it gets a snapshot beside the entries, which it acknowledges as before.
@@ -316,6 +332,7 @@ extension RaftCore {
             peers[offset].becomeProbe(next: min(index.next, log.last.index.next))
             peers[offset].owesAppend = true
         case .failed:
+            peers[offset].hasFailedSnapshot = true
             peers[offset].becomeProbe(next: peers[offset].match.next)
             peers[offset].isPaused = true
         }

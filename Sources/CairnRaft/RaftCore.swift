@@ -59,6 +59,9 @@ public struct RaftCore {
     /// Whether a leader said that this node is no longer a member.
     var isRemoved = false
 
+    /// Whether a learner that has nothing gets a snapshot though the log is whole. The host knows what each costs.
+    public var fillsLearnersBySnapshot = false
+
     // Silence; see `RaftCore+Quiet.swift`.
     /// Whether the replica waits, without timers and messages, until the group is used again.
     public internal(set) var isQuiet = false

@@ -14,6 +14,8 @@ public struct RaftOptions: Hashable, Sendable {
     public var inflightMessagesMax = 256
     /// Bytes to one follower that may be unanswered; one message may always be under way.
     public var inflightBytesMax = 64 << 20
+    /// The same for a follower that lacks committed entries, where it is less. Other groups share its connection.
+    public var catchUpBytesMax = 4 << 20
     /// Bytes of entries in one append message; a single larger entry travels alone.
     public var appendBytesMax = 1 << 20
     /// Bytes of committed entries in one ``Ready``, so that applying does not starve the loop.
@@ -55,6 +57,7 @@ public struct RaftOptions: Hashable, Sendable {
             throw InvalidOption(name: "inflightMessagesMax", reason: "must be positive")
         }
         guard inflightBytesMax > 0 else { throw InvalidOption(name: "inflightBytesMax", reason: "must be positive") }
+        guard catchUpBytesMax > 0 else { throw InvalidOption(name: "catchUpBytesMax", reason: "must be positive") }
         guard appendBytesMax > 0 else { throw InvalidOption(name: "appendBytesMax", reason: "must be positive") }
         guard committedBytesMax > 0 else { throw InvalidOption(name: "committedBytesMax", reason: "must be positive") }
         guard entryBytesMax > 0 else { throw InvalidOption(name: "entryBytesMax", reason: "must be positive") }

@@ -23,4 +23,58 @@ import Testing
         #expect(served.count == cluster.groups.count)
         try cluster.expectLevel()
     }
+
+    /// One group whose log is whole and has some hundred entries of a kilobyte that the node `behind` lacks.
+    private func cluster(
+        withLearner: Bool, _ configure: @escaping (inout GroupHostOptions) -> Void
+    ) throws -> (SimulatedCluster, leader: SimulatedNode, behind: NodeID) {
+        let cluster = try SimulatedCluster(seed: 1, nodes: 4, founders: 3, groups: 1) { options in
+            options.raft.appendBytesMax = 4_000
+            configure(&options)
+        }
+        try #require(try cluster.run { cluster.hasAllLeaders })
+        let leader = try #require(cluster.leader(of: cluster.groups[0]))
+        let behind = withLearner ? NodeID(4) : try #require(cluster.founders.first { $0 != leader.id })
+        if !withLearner { cluster.isolate(behind) }
+        cluster.padding = 1_000
+        try cluster.load(milliseconds: 300)
+        try cluster.run(milliseconds: 50)
+        return (cluster, leader, behind)
+    }
+
+    /// The most bytes that go to a follower that catches up within one millisecond.
+    private func largestBurst(catchUpBytes: Int, isTurnOver: Bool) throws -> Int {
+        let (cluster, leader, behind) = try cluster(withLearner: false) { $0.raft.catchUpBytesMax = catchUpBytes }
+        leader.host?.isTurnOver = { isTurnOver }
+        var bytes: [UInt64: Int] = [:]
+        cluster.tap = { [unowned cluster] flight in
+            if flight.to == behind { bytes[cluster.now, default: 0] += flight.frame.count }
+            return flight
+        }
+        cluster.heal()
+        try cluster.run(milliseconds: 1_000)
+        try cluster.expectLevel()
+        #expect(bytes.values.reduce(0, +) > 250_000)
+        return bytes.values.max() ?? 0
+    }
+
+    @Test func F12_aFollowerThatIsBehindGetsTheLogInSlices() throws {
+        #expect(try largestBurst(catchUpBytes: .max, isTurnOver: false) > 200_000)
+        #expect(try largestBurst(catchUpBytes: .max, isTurnOver: true) < 50_000)
+        #expect(try largestBurst(catchUpBytes: 20_000, isTurnOver: false) < 50_000)
+    }
+
+    @Test(arguments: [(100_000, true, 1), (1_000_000, true, 0), (100_000, false, 0)])
+    func F12_aNewReplicaGetsASnapshotInsteadOfALongLog(logBytes: Int, snapshotsArrive: Bool, snapshots: Int) throws {
+        let (cluster, leader, learner) = try cluster(withLearner: true) { options in
+            options.logBytesForLearners = logBytes
+            options.snapshotTimeoutNanoseconds = 1_000_000_000
+        }
+        cluster.tap = { $0.channel == .bulk && !snapshotsArrive ? nil : $0 }
+        let other = try #require(cluster.founders.first { $0 != leader.id })
+        try cluster.move(cluster.groups[0], to: [leader.id, other, learner].sorted())
+        #expect(try cluster.run { cluster.isPlaced }, "\(cluster.describe())")
+        #expect(cluster.node(learner).host?.statistics.snapshotsInstalled == UInt64(snapshots))
+        try cluster.expectLevel()
+    }
 }

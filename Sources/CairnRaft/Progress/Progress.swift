@@ -32,6 +32,8 @@ struct Progress {
     var isShortOfSpace = false
     /// The follower said that its log is lost, and has acknowledged nothing since.
     var hasLostLog = false
+    /// A snapshot for it has failed, so it gets none that the log can spare it.
+    var hasFailedSnapshot = false
     var clock = ClockComparison()
 
     init(node: NodeID, next: LogIndex, clock: UInt64, options: RaftOptions) {

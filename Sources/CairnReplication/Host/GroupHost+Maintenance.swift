@@ -17,6 +17,7 @@ extension GroupHost {
                 if replica.hasPeers { handOver(replica, to: nil) }
                 continue
             }
+            replica.core.fillsLearnersBySnapshot = replica.log.byteCount > options.logBytesForLearners
             align(replica)
             replica.core.staysAwake = needsFollowers(replica)
             if space.state != .ample {

@@ -94,6 +94,7 @@ public final class GroupHost {
     /// Whether the machine has processors to spare, as far as the owner knows. Where it has not, snapshots leave them
     /// to clients.
     public var hasIdleProcessors = true
+    var snapshotsAreSlowUntil: UInt64 = 0
     /// Where the files of snapshots are synced; nil for on the loop.
     public var background: (any BackgroundExecutor)?
     private var generator: UInt64

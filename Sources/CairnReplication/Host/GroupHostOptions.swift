@@ -29,6 +29,9 @@ public struct GroupHostOptions: Hashable, Sendable {
     /// Bytes of log that one may hold back that gets a snapshot, until it has caught up; never more than the snapshot
     /// has.
     public var logBytesHeldForSnapshots: UInt64 = 4 << 30
+    /// Bytes of log from which a new replica is filled. Above them it gets a snapshot, which goes at a bounded speed
+    /// and does not have to be applied entry by entry.
+    public var logBytesForLearners = 2 << 20
     /// Bytes of log pinned by an undurable tablet after which it is asked to flush.
     public var logBytesBeforeFlush: UInt64 = 128 << 20
 
@@ -36,8 +39,8 @@ public struct GroupHostOptions: Hashable, Sendable {
     public var snapshotChunkBytes = 256 << 10
     /// Snapshot bytes that may be on the way without an acknowledgement.
     public var snapshotWindowBytes: UInt64 = 2 << 20
-    /// Snapshot bytes a second that this host sends, over all its groups: an eighth of it where no processor is to
-    /// spare (``GroupHost/hasIdleProcessors``), and four times as much when the log cannot be held back for much
+    /// Snapshot bytes a second that this host sends, over all its groups: an eighth of it where no processor was to
+    /// spare lately (``GroupHost/hasIdleProcessors``), and four times as much when the log cannot be held back for much
     /// longer.
     public var snapshotBytesPerSecond: UInt64 = 64 << 20
     /// Silence after which a sender goes back to the last acknowledged byte.

@@ -14,6 +14,9 @@ extension GroupHost {
     private static let incomingPrefix = "incoming-"
     private static let outgoingPrefix = "outgoing-"
     private static let failurePause: UInt64 = 1_000_000_000
+    /// For so long after the processors were last busy, snapshots stay slow. Clients' load comes in waves, and at full
+    /// speed the next one would have half of a small machine until the owner looks again.
+    private static let busyMemory: UInt64 = 5_000_000_000
 
     func groupDirectory(_ group: GroupID) -> String {
         "\(directory)/\(group.rawValue)"
@@ -35,6 +38,7 @@ extension GroupHost {
     func tickSnapshots(elapsed: UInt64) {
         // A tenth of a second's worth may be saved up, so that a late tick does not slow the stream down.
         let seconds = Double(min(elapsed, 1_000_000_000)) / 1_000_000_000
+        if !hasIdleProcessors { snapshotsAreSlowUntil = now + Self.busyMemory }
         let speed = snapshotSpeed
         snapshotBudget = min(
             snapshotBudget + UInt64(Double(speed) * seconds), max(speed / 10, UInt64(options.snapshotChunkBytes)))
@@ -56,7 +60,7 @@ extension GroupHost {
     }
 
     /// Bytes a second.
-    private var snapshotSpeed: UInt64 {
+    var snapshotSpeed: UInt64 {
         let isUrgent = active.contains { replica in
             replica.senders.contains { sender in
                 let written = replica.log.byteCount(after: sender.metadata.position.index)
@@ -65,7 +69,7 @@ extension GroupHost {
         }
         // A snapshot that comes too late is followed by the next one, which costs more than any haste.
         if isUrgent { return options.snapshotBytesPerSecond * 4 }
-        return hasIdleProcessors ? options.snapshotBytesPerSecond : options.snapshotBytesPerSecond / 8
+        return now >= snapshotsAreSlowUntil ? options.snapshotBytesPerSecond : options.snapshotBytesPerSecond / 8
     }
 
     func endSnapshots(of replica: Replica) {
