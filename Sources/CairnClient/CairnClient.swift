@@ -201,10 +201,11 @@ actor RoutingCore {
         return await withTaskExecutorPreference(tasks) { await router.run(request) }
     }
 
-    /// For the commands that a node answers itself: the first one that can be reached does.
+    /// For the commands that a node answers itself. Only one node gets it: some must not be carried out twice.
     private func askNode(_ command: Document, timeout: Duration) async throws(ClientError) -> Document {
-        let nodes = try ConnectionString((layout?.nodes ?? []).map(\.clientAddress).joined(separator: ","))
-        return try await ClusterDiscovery.ask(nodes, command, on: eventLoop, timeout: TimeAmount(timeout))
+        let addresses = (layout?.nodes ?? []).map(\.clientAddress)
+        let node = try await ClusterDiscovery.firstAlive(of: addresses, on: eventLoop)
+        return try await ClusterDiscovery.ask(node, command, on: eventLoop, timeout: TimeAmount(timeout))
     }
 
     /// As ``run(_:sequences:in:timeout:)``, with the usual time, for a caller that waits in no task.

@@ -29,6 +29,33 @@ import Testing
         try await other.stop()
     }
 
+    @Test func aCommandForANodeGoesToOneThatIsAliveAndIsNotRepeatedElsewhere() async throws {
+        let asked = NIOLockedValueBox(0)
+        let layout = NIOLockedValueBox(Document())
+        var nodes: [FakeNode] = []
+        for isAlive in [false, true, true] {
+            let node = try await FakeNode.start { command in
+                if command["fsync"] != nil { asked.withLockedValue { $0 += isAlive ? 1 : 100 } }
+                guard isAlive, command["fsync"] == nil else { return nil }
+                return layout.withLockedValue { $0 }.appending("ok", .double(1))
+            }
+            nodes.append(node)
+        }
+        let descriptions = nodes.enumerated().map { place, node in
+            NodeDescription(
+                id: NodeID(UInt64(place + 1)), clientAddress: node.address, peerAddress: "127.0.0.1:\(place + 1)",
+                httpAddress: "127.0.0.1:\(place + 11)")
+        }
+        layout.withLockedValue { $0 = ClusterLayout.spread(nodes: descriptions, dataGroups: 1, replicas: 3).document }
+        let client = try await CairnClient.connect(to: nodes[1].address)
+        await #expect(throws: ClientError.self) {
+            try await client.database("admin").run(["fsync": 1], timeout: .seconds(2))
+        }
+        #expect(asked.withLockedValue { $0 } == 1)
+        await client.close()
+        for node in nodes { try await node.stop() }
+    }
+
     @Test func aCallToANodeThatFallsSilentEndsLongBeforeItsDeadline() async throws {
         let asked = NIOLockedValueBox<NIODeadline?>(nil)
         let silent = try await FakeNode.start { _ in

@@ -35,6 +35,23 @@ public enum ClusterDiscovery {
         return nil
     }
 
+    /// The first of these hosts that answers a ping.
+    static func firstAlive(
+        of addresses: [String], on eventLoop: any EventLoop
+    ) async throws(ClientError) -> ConnectionString {
+        var failure = ClientError(.unreachable, "no node is known")
+        for address in addresses {
+            do throws(ClientError) {
+                let host = try ConnectionString(address)
+                _ = try await ask(host, ["ping": 1, "$db": "admin"], on: eventLoop, timeout: layoutWithin)
+                return host
+            } catch {
+                failure = error
+            }
+        }
+        throw failure
+    }
+
     /// Sends one command to the first host that answers.
     ///
     /// - Parameter timeout: how long a host may take before the next one is asked; nil, which is for commands that must not
