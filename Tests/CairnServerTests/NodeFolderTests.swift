@@ -1,6 +1,7 @@
 import CairnFiles
 import CairnRaft
 import CairnSharding
+import CairnSimulator
 import Foundation
 import NIOCore
 import Testing
@@ -103,6 +104,44 @@ struct NodeFolderTests {
         #expect(error?.callerMustEnd == true)
         try again.admit(NodeID(2), folder: 20, isMember: true)
         #expect(try NodeIdentity.read(in: directory, fileSystem)?.acquaintances == [NodeID(1): 10, NodeID(2): 20])
+    }
+
+    private func simulatedFolder(seed: UInt64) throws -> (SimulatedFileSystem, NodeIdentity) {
+        let disk = SimulatedFileSystem(seed: seed)
+        try disk.createDirectory("data/raft")
+        try disk.replace("data/raft/1", with: [1])
+        try disk.replace("data/keyring", with: [2])
+        let identity = NodeIdentity(cluster: "hills", node: NodeID(2), groups: 4, replicas: 3, founders: [NodeID(2)])
+        return (disk, try identity.claim("data", disk))
+    }
+
+    @Test(arguments: 0..<4 as Range<UInt64>)
+    func B10_losesNothingWhenThePowerGoesWhileItIsSetAside(seed: UInt64) throws {
+        for operations in 0... {
+            let (disk, identity) = try simulatedFolder(seed: seed)
+            disk.cutPower(afterOperations: operations)
+            let isDone = (try? NodeFolder.setAside(in: "data", disk)) != nil
+            disk.restart()
+            _ = try NodeFolder.setAside(in: "data", disk)
+            #expect(try disk.list("data") == ["set-aside-node-2"], "after \(operations)")
+            #expect(try disk.contents(of: "data/set-aside-node-2/raft/1") == [1])
+            #expect(try disk.contents(of: "data/set-aside-node-2/keyring") == [2])
+            #expect(try NodeIdentity.read(in: "data/set-aside-node-2", disk) == identity)
+            if isDone { break }
+        }
+    }
+
+    @Test func remembersSharedRulesOnlyOnceTheyAreOnTheDisk() throws {
+        let (disk, identity) = try simulatedFolder(seed: 1)
+        let known = PeerAcquaintances(identity, in: "data", disk)
+        disk.inject(DiskFault(.error(.outOfSpace), on: .write))
+        known.remember(sharedRules: "icu-1")
+        #expect(known.sharedRules == nil)
+        #expect(try NodeIdentity.read(in: "data", disk) == identity)
+        disk.removeFaults()
+        known.remember(sharedRules: "icu-1")
+        disk.restart()
+        #expect(try NodeIdentity.read(in: "data", disk)?.sharedRules == "icu-1")
     }
 
     @Test func isNotMadeWhereOtherDataIs() throws {

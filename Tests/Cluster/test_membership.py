@@ -59,11 +59,11 @@ def node_state(cluster, node):
     return next((known["state"] for known in reply["nodes"] if known["id"] == node), None)
 
 
-def wait_until(condition, seconds=60):
+def wait_until(condition, seconds=60, pause=0.2):
     deadline = time.monotonic() + seconds
     while not condition():
         assert time.monotonic() < deadline, f"not so after {seconds} s"
-        time.sleep(0.2)
+        time.sleep(pause)
 
 
 @pytest.fixture

@@ -60,8 +60,11 @@ public enum NodeFolder {
     ///
     /// - Returns: where it is now; nil when the folder is no node's.
     public static func setAside(in directory: String) throws -> String? {
-        let fileSystem = PosixFileSystem()
-        guard let node = try owner(of: directory) else { return nil }
+        try setAside(in: directory, PosixFileSystem())
+    }
+
+    static func setAside(in directory: String, _ fileSystem: any FileSystem) throws -> String? {
+        guard let node = try NodeIdentity.read(in: directory, fileSystem)?.node else { return nil }
         let aside = "\(directory)/set-aside-node-\(node.rawValue)"
         try fileSystem.createDirectory(aside)
         for name in ownNames where try name != "LOCK" && fileSystem.exists("\(directory)/\(name)") {
