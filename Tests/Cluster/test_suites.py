@@ -44,23 +44,27 @@ class Suite:
         for name in own:
             shutil.rmtree(self.folder / name)
 
-    def run(self, file, environment, within=()):
+    def run(self, file, environment, within=(), seconds=900):
         """Runs one file of tests, as the arguments of the command `within`.
 
-        Returns: test -> the message that it failed with, or None."""
+        Returns: test -> the message that it failed with, or None. Those that were skipped are left out."""
         report = self.folder / "report.xml"
         report.unlink(missing_ok=True)
         done = subprocess.run(
-            [*within, self.python, "-m", "pytest", "-q",
+            [*within, self.python, "-m", "pytest", "-q", "--maxfail=0",
              "-p", "no:cacheprovider", "--timeout", "120", "--tb=short", f"--junitxml={report}", file],
-            cwd=self.folder, env={**os.environ, **environment}, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=900)
+            cwd=self.folder, env={**os.environ, **environment}, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+            timeout=seconds)
         assert report.exists(), done.stdout[-4000:]
         results = {}
-        for case in xml.etree.ElementTree.parse(report).iter("testcase"):
+        cases = list(xml.etree.ElementTree.parse(report).iter("testcase"))
+        for case in cases:
+            if case.find("skipped") is not None:
+                continue
             failure = next((part for part in case if part.tag in ("failure", "error")), None)
             name = f"{case.get('classname', '').split('.')[-1]}.{case.get('name')}"
             results[name] = None if failure is None else f"{failure.get('message')}\n{failure.text}"
-        assert results, done.stdout[-4000:]
+        assert cases, done.stdout[-4000:]
         return results
 
 
