@@ -131,9 +131,12 @@ def hostile():
 
 @pytest.fixture
 def db(hostile, request):
+    first = len(hostile.clients)
     database = hostile.client(retryReads=False, retryWrites=False)["hostile"]
     hostile.bystander.slowest()
     yield database
+    # Each has seven threads, which would take the processors from the nodes by the end of this file.
+    hostile.close_clients(first)
     hostile.peaks.append((request.node.name, memory_of_nodes(hostile)))
     took, what = hostile.bystander.slowest()
     assert ":" not in what, f"another client met an error: {what}"
