@@ -53,8 +53,8 @@ class Suite:
         done = subprocess.run(
             [*within, self.python, "-m", "pytest", "-q", "--maxfail=0",
              "-p", "no:cacheprovider", "--timeout", "120", "--tb=short", f"--junitxml={report}", file],
-            cwd=self.folder, env={**os.environ, **environment}, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-            timeout=seconds)
+            cwd=self.folder, env={**os.environ, **environment}, text=True, stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT, timeout=seconds)
         assert report.exists(), done.stdout[-4000:]
         results = {}
         cases = list(xml.etree.ElementTree.parse(report).iter("testcase"))
@@ -63,7 +63,8 @@ class Suite:
                 continue
             failure = next((part for part in case if part.tag in ("failure", "error")), None)
             name = f"{case.get('classname', '').split('.')[-1]}.{case.get('name')}"
-            results[name] = None if failure is None else f"{failure.get('message')}\n{failure.text}"
+            # Files in different folders may have tests of one name, of which one that passes must hide no other.
+            results[name] = results.get(name) if failure is None else f"{failure.get('message')}\n{failure.text}"
         assert cases, done.stdout[-4000:]
         return results
 
