@@ -223,7 +223,7 @@ let package = Package(
             name: "CairnServerTests",
             dependencies: [
                 "CairnBSON", "CairnClient", "CairnDatabase", "CairnDefects", "CairnFiles", "CairnQuery",
-                "CairnRaft", "CairnReplication", "CairnServer", "CairnSharding", "CairnStorage",
+                "CairnRaft", "CairnReplication", "CairnServer", "CairnSharding", "CairnSimulator", "CairnStorage",
                 "CairnTestSupport", "CairnWire", .product(name: "NIOEmbedded", package: "swift-nio"),
             ],
             swiftSettings: suiteSettings),
