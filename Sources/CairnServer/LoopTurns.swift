@@ -22,7 +22,7 @@ final class LoopTurns {
     /// When the present turn began to work; 0 while it has not.
     private var began: UInt64 = 0
     private var waiting: Deque<() -> Void> = []
-    /// What all goes on in the next turn, ahead of ``waiting``.
+    /// Work that runs in the next turn, all of it, ahead of ``waiting``.
     private var forNextTurn: [() -> Void] = []
     /// Whether somebody tells this object of the ends of turns; without, it has to guess.
     private var isObserved = false

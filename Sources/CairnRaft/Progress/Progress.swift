@@ -32,7 +32,7 @@ struct Progress {
     var isShortOfSpace = false
     /// The follower said that its log is lost, and has acknowledged nothing since.
     var hasLostLog = false
-    /// A snapshot for it has failed, so it gets none that the log can spare it.
+    /// A snapshot for this follower has failed, so the leader sends the log instead while that is whole.
     var hasFailedSnapshot = false
     var clock = ClockComparison()
 

@@ -3,8 +3,8 @@ import CairnRaft
 
 /// Gathers the messages for one peer and channel into frames.
 ///
-/// The bytes of a message are appended where they will be sent from, so that an entry's payload is copied once. A full
-/// frame goes out as soon as it is full; the rest goes out with ``finish(_:)``.
+/// The bytes of a message are appended where they will be sent from, so that an entry's payload is copied once at
+/// most. A frame goes out as soon as it is full; the rest goes out with ``finish(_:)``.
 struct FrameBuilder {
     /// To copy a longer payload into new pages, once for each follower, would hold the loop.
     static let copiedBytesMax = 1 << 20

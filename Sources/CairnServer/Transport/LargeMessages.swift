@@ -12,7 +12,7 @@ enum LargeMessages {
     static let unsentBytesMax: SocketOptionValue = 256 << 10
     static let unsentBytes = ChannelOptions.Types.SocketOption(level: .tcp, name: .init(rawValue: TCP_NOTSENT_LOWAT))
 
-    /// The process's threads for short work, one a core. A query may hold one of those for long work for hours.
+    /// The process's threads for short work, one a core. The threads for queries may be busy for hours.
     static var threads: NIOThreadPool { .singleton }
 
     /// Does `work` on one of ``threads``.
