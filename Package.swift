@@ -69,6 +69,7 @@ let package = Package(
                 + [isForTests ? .define("CAIRN_DEFECTS") : .define("CAIRN_DEFECTS", .when(configuration: .debug))]),
 
         // The cores: synchronous, deterministic, without sockets, clocks, threads or randomness of their own.
+        .target(name: "CairnIdentifiers", swiftSettings: swiftSettings),
         .target(name: "CairnBSON", swiftSettings: swiftSettings),
         .target(
             name: "CairnWire", dependencies: ["CairnBSON", "CCRC32C", "CSnappy", "CZlib"], swiftSettings: swiftSettings),
@@ -79,23 +80,30 @@ let package = Package(
                 .product(name: "SystemPackage", package: "swift-system"),
             ],
             swiftSettings: swiftSettings),
-        .target(name: "CairnStorage", dependencies: ["CPrefetch", "CairnFiles"], swiftSettings: swiftSettings),
+        .target(
+            name: "CairnStorage", dependencies: ["CPrefetch", "CairnFiles", "CairnIdentifiers"],
+            swiftSettings: swiftSettings),
         .target(
             name: "CairnRaft",
-            dependencies: ["CairnDefects", .product(name: "DequeModule", package: "swift-collections")],
+            dependencies: [
+                "CairnDefects", "CairnIdentifiers", .product(name: "DequeModule", package: "swift-collections"),
+            ],
             swiftSettings: swiftSettings),
         .target(
             name: "CairnQuery", dependencies: ["CairnBSON", "CPCRE2", "CStepCount"], swiftSettings: swiftSettings,
             // Collations are those of the ICU that comes with the toolchain.
             linkerSettings: [.linkedLibrary("_FoundationICU")]),
         .target(
+            name: "CairnProtocol", dependencies: ["COpenSSL", "CairnBSON", "CairnIdentifiers", "CairnQuery"],
+            swiftSettings: swiftSettings),
+        .target(
             name: "CairnDatabase",
-            dependencies: ["CairnBSON", "CairnDefects", "CairnFiles", "CairnQuery", "CairnStorage"],
+            dependencies: ["CairnBSON", "CairnDefects", "CairnFiles", "CairnProtocol", "CairnQuery", "CairnStorage"],
             swiftSettings: swiftSettings),
         .target(
             name: "CairnReplication",
             dependencies: [
-                "CairnDefects", "CairnFiles", "CairnRaft", "CairnStorage",
+                "CairnDefects", "CairnFiles", "CairnIdentifiers", "CairnRaft", "CairnStorage",
                 .product(name: "DequeModule", package: "swift-collections"),
             ],
             swiftSettings: swiftSettings),
@@ -103,6 +111,7 @@ let package = Package(
             name: "CairnSharding",
             dependencies: [
                 "CairnBSON", "CairnDefects", "CairnFiles", "CairnStorage", "CairnRaft", "CairnQuery", "CairnDatabase",
+                "CairnProtocol",
                 "CairnReplication",
                 .product(name: "DequeModule", package: "swift-collections"),
             ],
@@ -112,7 +121,8 @@ let package = Package(
         .target(
             name: "CairnClient",
             dependencies: [
-                "CairnBSON", "CairnWire", "CairnRaft", "CairnQuery", "CairnDatabase", "CairnReplication",
+                "CairnBSON", "CairnWire", "CairnRaft", "CairnQuery", "CairnDatabase", "CairnProtocol",
+                "CairnReplication",
                 "CairnSharding",
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
@@ -124,7 +134,7 @@ let package = Package(
             dependencies: [
                 "CMalloc",
                 "CairnBSON", "CairnDefects", "CairnWire", "CairnFiles", "CairnStorage", "CairnRaft", "CairnQuery",
-                "CairnDatabase",
+                "CairnDatabase", "CairnProtocol",
                 "CairnReplication", "CairnSharding", "CairnClient",
                 .product(name: "Configuration", package: "swift-configuration"),
                 .product(name: "Hummingbird", package: "hummingbird"),
@@ -140,7 +150,8 @@ let package = Package(
         .executableTarget(
             name: "cairn",
             dependencies: [
-                "CairnBSON", "CairnClient", "CairnDatabase", "CairnFiles", "CairnRaft", "CairnReplication",
+                "CairnBSON", "CairnClient", "CairnDatabase", "CairnProtocol", "CairnFiles", "CairnRaft",
+                "CairnReplication",
                 "CairnServer", "CairnSharding", "CairnWire",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "Configuration", package: "swift-configuration"),
@@ -194,7 +205,8 @@ let package = Package(
         .testTarget(
             name: "CairnDatabaseTests",
             dependencies: [
-                "CairnBSON", "CairnDatabase", "CairnFiles", "CairnQuery", "CairnSimulator", "CairnStorage",
+                "CairnBSON", "CairnDatabase", "CairnProtocol", "CairnFiles", "CairnQuery", "CairnSimulator",
+                "CairnStorage",
                 "CairnTestSupport",
             ],
             exclude: ["Scripts"], swiftSettings: suiteSettings),
@@ -208,21 +220,23 @@ let package = Package(
         .testTarget(
             name: "CairnShardingTests",
             dependencies: [
-                "CairnBSON", "CairnDatabase", "CairnFiles", "CairnQuery", "CairnRaft", "CairnReplication",
+                "CairnBSON", "CairnDatabase", "CairnProtocol", "CairnFiles", "CairnQuery", "CairnRaft",
+                "CairnReplication",
                 "CairnSharding", "CairnSimulator", "CairnStorage", "CairnTestSupport",
             ],
             swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnSimulationTests",
             dependencies: [
-                "CairnBSON", "CairnDatabase", "CairnDefects", "CairnFiles", "CairnQuery", "CairnRaft",
+                "CairnBSON", "CairnDatabase", "CairnProtocol", "CairnDefects", "CairnFiles", "CairnQuery", "CairnRaft",
                 "CairnReplication", "CairnSharding", "CairnSimulator", "CairnStorage", "CairnTestSupport",
             ],
             swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnServerTests",
             dependencies: [
-                "CairnBSON", "CairnClient", "CairnDatabase", "CairnDefects", "CairnFiles", "CairnQuery",
+                "CairnBSON", "CairnClient", "CairnDatabase", "CairnProtocol", "CairnDefects", "CairnFiles",
+                "CairnQuery",
                 "CairnRaft", "CairnReplication", "CairnServer", "CairnSharding", "CairnSimulator", "CairnStorage",
                 "CairnTestSupport", "CairnWire", .product(name: "NIOEmbedded", package: "swift-nio"),
             ],

@@ -403,6 +403,7 @@ extension DatabaseError {
         switch error {
         case let error as DatabaseError: self = error
         case let error as StorageError: self.init(error)
+        case let error as ProtocolError: self.init(.malformed, error.message)
         default: self.init(.corruption, "\(error)")
         }
     }

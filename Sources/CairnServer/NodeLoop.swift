@@ -341,7 +341,7 @@ actor NodeLoop {
         answer: @escaping @Sendable (GroupAnswer) -> Void
     ) {
         let request: GroupRequest
-        do throws(DatabaseError) { request = try GroupRequest(decoding: bytes) } catch {
+        do throws(ProtocolError) { request = try GroupRequest(decoding: bytes) } catch {
             return answer(.failure(.error(QueryError(.failedToParse, "the request cannot be read: \(error)"))))
         }
         let owner = loops[Int(group.rawValue) % loops.count]

@@ -49,11 +49,11 @@ import Testing
     @Test func messagesCutAnywhereAreRefused() {
         let bytes = Self.request.encoded()
         for count in 0..<bytes.count {
-            #expect(throws: DatabaseError.self) { try GroupRequest(decoding: bytes[..<count]) }
+            #expect(throws: ProtocolError.self) { try GroupRequest(decoding: bytes[..<count]) }
         }
         let answer = GroupAnswer.failure(.error(QueryError(.badValue, "text", details: ["a": 1]))).encoded()
         for count in 0..<answer.count {
-            #expect(throws: DatabaseError.self) { try GroupAnswer(decoding: answer[..<count]) }
+            #expect(throws: ProtocolError.self) { try GroupAnswer(decoding: answer[..<count]) }
         }
     }
 
@@ -83,7 +83,7 @@ import Testing
         #expect(descriptor.groups == [1, 2])
         #expect(descriptor.slots(ownedBy: 2).count == HashSlot.count - 100)
         descriptor.chunks.removeLast()
-        #expect(throws: DatabaseError.self) { try CollectionDescriptor(descriptor.document) }
+        #expect(throws: ProtocolError.self) { try CollectionDescriptor(descriptor.document) }
     }
 
     @Test func sessionRecordMergesStatements() throws {
@@ -142,7 +142,7 @@ import Testing
         for (position, words) in [(0, "request format 200"), (1, "operation 200"), (2, "request flags 200")] {
             var other = bytes
             other[position] = 200
-            let error = #expect(throws: DatabaseError.self) { try GroupRequest(decoding: other[...]) }
+            let error = #expect(throws: ProtocolError.self) { try GroupRequest(decoding: other[...]) }
             #expect(
                 error?.description.contains("\(words) is not known") == true
                     || error?.description.contains("\(words) are not known") == true)

@@ -98,7 +98,7 @@ public final class ClusterGateway: GroupGateway {
             guard case .binary(let payload)? = reply["answer"] else {
                 return .failure(.unavailable("the node refused: \(reply["errmsg"].map { "\($0)" } ?? "no answer")"))
             }
-            do throws(DatabaseError) {
+            do throws(ProtocolError) {
                 switch try GroupAnswer(decoding: payload.data, validating: false) {
                 case .reply(let reply): return .success(reply)
                 case .failure(let failure): return .failure(failure)

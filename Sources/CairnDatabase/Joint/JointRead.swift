@@ -85,8 +85,3 @@ public struct JointRead: Sendable {
 
     private static let unfinished = GroupReply(body: ["unfinished": true])
 }
-
-extension GroupReply {
-    /// Whether a ``JointRead`` would have taken too long: the groups have to be asked one by one.
-    public var isUnfinished: Bool { body["unfinished"] == true }
-}

@@ -449,8 +449,3 @@ extension GroupRequest {
     /// free: a reader would find nothing, and a writer would make a new collection.
     fileprivate var isExchangeOfNames: Bool { collection == .catalog && operation == .update && documents.count == 2 }
 }
-
-extension CollectionID {
-    /// The meta group's collection with an entry for each of the others.
-    public static let catalog = CollectionID(1)
-}

@@ -158,19 +158,19 @@ struct SessionRecord: Hashable {
 
     /// When a record was written, and whether its results were dropped, without a look at them.
     ///
-    /// - Throws: ``DatabaseError`` with code `malformed`.
-    static func age(in bytes: ArraySlice<UInt8>) throws(DatabaseError) -> (milliseconds: UInt64, isExpired: Bool) {
+    /// - Throws: ``ProtocolError``.
+    static func age(in bytes: ArraySlice<UInt8>) throws(ProtocolError) -> (milliseconds: UInt64, isExpired: Bool) {
         var reader = ByteReader(bytes)
-        guard try reader.integer(UInt8.self) == 1 else { throw DatabaseError(.malformed, "session record: format") }
+        guard try reader.integer(UInt8.self) == 1 else { throw ProtocolError("session record: format") }
         let isExpired = try reader.integer(UInt8.self) == 1
         _ = try reader.integer(Int64.self)
         return (try reader.integer(UInt64.self), isExpired)
     }
 
-    /// - Throws: ``DatabaseError`` with code `malformed`.
-    init(decoding bytes: ArraySlice<UInt8>) throws(DatabaseError) {
+    /// - Throws: ``ProtocolError``.
+    init(decoding bytes: ArraySlice<UInt8>) throws(ProtocolError) {
         var reader = ByteReader(bytes)
-        guard try reader.integer(UInt8.self) == 1 else { throw DatabaseError(.malformed, "session record: format") }
+        guard try reader.integer(UInt8.self) == 1 else { throw ProtocolError("session record: format") }
         isExpired = try reader.integer(UInt8.self) == 1
         transactionNumber = try reader.integer(Int64.self)
         milliseconds = try reader.integer(UInt64.self)
@@ -178,7 +178,7 @@ struct SessionRecord: Hashable {
             let first = try reader.integer(Int32.self)
             let last = try reader.integer(Int32.self)
             guard first <= last, executed.last.map({ $0.upperBound < first }) ?? true else {
-                throw DatabaseError(.malformed, "session record: ranges")
+                throw ProtocolError("session record: ranges")
             }
             executed.append(first...last)
         }

@@ -10,7 +10,7 @@ public struct WriteShare {
     /// Whether a document of ``largeDocumentBytes`` or more may be written now.
     let takesLargeDocument: Bool
 
-    public static let largeDocumentBytes = 1 << 20
+    public static let largeDocumentBytes = GroupRequest.largeDocumentBytes
 
     public init(now: @escaping () -> UInt64, endsAt: UInt64, bytesMax: Int = .max, takesLargeDocument: Bool = true) {
         self.now = now

@@ -85,9 +85,9 @@ struct PeerRequest: Sendable {
         self.request = request
     }
 
-    /// - Throws: `DatabaseError` with code `malformed`.
-    init(decoding bytes: ArraySlice<UInt8>) throws(DatabaseError) {
-        guard bytes.count > 4 else { throw DatabaseError(.malformed, "a request of \(bytes.count) bytes") }
+    /// - Throws: ``ProtocolError``.
+    init(decoding bytes: ArraySlice<UInt8>) throws(ProtocolError) {
+        guard bytes.count > 4 else { throw ProtocolError("a request of \(bytes.count) bytes") }
         let start = bytes.startIndex
         let number =
             UInt32(bytes[start]) | UInt32(bytes[start + 1]) << 8 | UInt32(bytes[start + 2]) << 16
@@ -102,7 +102,7 @@ struct PeerRequest: Sendable {
         case .failure(.unreachable): return .failure(.unavailable("the peer is not connected"))
         case .failure(.lost): return .failure(.unavailable("the peer did not answer"))
         case .success(let bytes):
-            do throws(DatabaseError) {
+            do throws(ProtocolError) {
                 switch try GroupAnswer(decoding: bytes, validating: false) {
                 case .reply(let reply): return .success(reply)
                 case .failure(let failure): return .failure(failure)

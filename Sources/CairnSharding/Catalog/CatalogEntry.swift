@@ -72,7 +72,7 @@ struct CatalogEntry {
         guard case .document(let body)? = document["descriptor"],
             case .string(let stateName)? = document["state"], let state = State(rawValue: stateName.string)
         else { throw QueryError(.internalError, "the catalog's entry \(number) does not decode") }
-        do throws(DatabaseError) {
+        do throws(ProtocolError) {
             descriptor = try CollectionDescriptor(body)
             if case .document(let former)? = document["restore"] {
                 restore = try CollectionDescriptor(former).chunks

@@ -493,12 +493,3 @@ public final class DataGroup {
     /// The last entry that this replica proposed.
     var lastProposed = LogIndex(rawValue: 0)
 }
-
-extension GroupAnswer {
-    var result: Result<GroupReply, GroupFailure> {
-        switch self {
-        case .reply(let reply): .success(reply)
-        case .failure(let failure): .failure(failure)
-        }
-    }
-}

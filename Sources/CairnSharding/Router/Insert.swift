@@ -23,7 +23,7 @@ extension Router {
         // What is much takes as long as it takes, unless the client says otherwise.
         let isLarge =
             documents.count > Int(GroupRequest.statementsOfPart)
-            || documents.reduce(0) { $0 + $1.byteCount } > WriteShare.largeDocumentBytes
+            || documents.reduce(0) { $0 + $1.byteCount } > GroupRequest.largeDocumentBytes
         let deadline = isLarge && command.limit == nil ? .max : command.deadline!
         let ordered = command.body.flag("ordered") ?? true
         let options = WriteOptions(command.body)

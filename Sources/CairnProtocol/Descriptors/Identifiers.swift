@@ -1,6 +1,6 @@
 /// The number that a collection's keys start with, given out once by the catalog and never again.
 ///
-/// Zero is the system's own space (``SystemKey``), so a user's collection starts at 1.
+/// Zero is the system's own space (`SystemKey`), so a user's collection starts at 1.
 public struct CollectionID: RawRepresentable, Hashable, Comparable, Sendable, CustomStringConvertible {
     public let rawValue: UInt32
 
@@ -16,6 +16,9 @@ public struct CollectionID: RawRepresentable, Hashable, Comparable, Sendable, Cu
 
     /// The space of the group's own bookkeeping; no request may name it.
     public static let system = CollectionID(0)
+
+    /// The meta group's collection with an entry for each of the others.
+    public static let catalog = CollectionID(1)
 
     @inlinable
     public static func < (left: CollectionID, right: CollectionID) -> Bool {

@@ -11,7 +11,7 @@ public enum CopyShare: String, Sendable {
     case sessions
 
     /// - Throws: code 2 when the request does not say.
-    init(of request: GroupRequest) throws(QueryError) {
+    package init(of request: GroupRequest) throws(QueryError) {
         guard let share = request.body["share"]?.stringValue.flatMap(CopyShare.init(rawValue:)) else {
             throw QueryError(.badValue, "\(request.operation) needs a share: documents, keys or sessions")
         }

@@ -1,6 +1,4 @@
 public import CairnQuery
-public import CairnRaft
-public import CairnReplication
 
 /// What can be done to the nodes of a cluster. Each is a step from one layout to the next, which the meta group decides.
 public enum LayoutChange: Hashable, Sendable {

@@ -1,5 +1,3 @@
-public import CairnRaft
-
 extension ClusterLayout {
     /// The layout that a survivor goes on with alone: it is the only node, and the only voter of every group.
     ///

@@ -1,5 +1,3 @@
-import CairnStorage
-
 /// A hybrid logical clock: the source of a group's versions.
 ///
 /// A version is 48 bits of wall-clock milliseconds and 16 bits of counter (Kulkarni and others, "Logical Physical Clocks",

@@ -6,7 +6,7 @@ import CairnBSON
 /// that compare equal encode equally (1, 1.0 and Decimal128 1.00), so they share a slot.
 public enum HashSlot {
     /// How many slots there are. Part of the on-disk format: records are filed under their slot.
-    public static let count = 16_384
+    @inlinable public static var count: Int { 16_384 }
 
     /// The slot of a shard key that is already in its key encoding.
     public static func slot(ofEncodedKey key: ArraySlice<UInt8>) -> UInt16 {
@@ -51,7 +51,7 @@ public struct SlotRange: Hashable, Sendable, CustomStringConvertible {
 
 /// A set of slots that answers in a few instructions: one bit a slot, 2 KiB.
 public struct SlotSet: Hashable, Sendable {
-    private var words: [UInt64]
+    @usableFromInline var words: [UInt64]
     /// How many slots are in the set.
     public private(set) var count: Int
 
@@ -79,7 +79,7 @@ public struct SlotSet: Hashable, Sendable {
         return whole + (words[word] & ((1 << UInt64(slot & 63)) - 1)).nonzeroBitCount
     }
 
-    @inline(__always)
+    @inlinable @inline(__always)
     public func contains(_ slot: UInt16) -> Bool {
         words[Int(slot >> 6) & (HashSlot.count / 64 - 1)] & (1 << UInt64(slot & 63)) != 0
     }

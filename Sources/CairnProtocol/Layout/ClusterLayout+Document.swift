@@ -1,6 +1,4 @@
 public import CairnBSON
-import CairnRaft
-import CairnReplication
 
 extension ClusterLayout {
     /// The layout as the meta group stores it and as nodes and routing clients ask for it: `{_id: "layout", version, replicas,

@@ -1,6 +1,3 @@
-public import CairnRaft
-public import CairnReplication
-
 /// A node of the cluster and where it listens; the addresses are `host:port`.
 public struct NodeDescription: Hashable, Sendable {
     /// Whether the node is to hold replicas.

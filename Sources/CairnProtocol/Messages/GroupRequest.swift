@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnStorage
 
 /// The logical session and the attempt that a retryable write belongs to.
 public struct SessionStamp: Hashable, Sendable {
@@ -52,7 +51,7 @@ public struct GroupRequest: Sendable {
     public var readVersion: Version?
     /// The router's number for a read that it may want to end (``GroupOperation/interrupt``); nil for others.
     public var token: UInt64?
-    /// The groups that a `find` or `aggregate` is about, when one node is to read its replicas of them together (``JointRead``); empty
+    /// The groups that a `find` or `aggregate` is about, when one node is to read its replicas of them together (`JointRead`); empty
     /// for the one that is asked.
     public var groups: [UInt32]
     /// How long the sender still waits; 0 means without a limit.
@@ -65,6 +64,9 @@ public struct GroupRequest: Sendable {
     /// Statements of a numbered write that are remembered together. A request has statements of one such part, and says
     /// of which (`part`, nothing for the first).
     public static let statementsOfPart: Int32 = 1_000
+
+    /// A document of this size waits in its group until little else is under way.
+    public static let largeDocumentBytes = 1 << 20
 
     public init(
         _ operation: GroupOperation, collection: CollectionID, epoch: UInt64 = 0, session: SessionStamp? = nil,
@@ -154,21 +156,21 @@ public struct GroupRequest: Sendable {
     ///
     /// - Parameter validating: whether the structure of the documents is checked to the last field. Turn it off only for
     ///   bytes that this process validated already.
-    /// - Throws: ``DatabaseError`` with code `malformed`.
-    public init(decoding bytes: ArraySlice<UInt8>, validating: Bool = true) throws(DatabaseError) {
+    /// - Throws: ``ProtocolError``.
+    public init(decoding bytes: ArraySlice<UInt8>, validating: Bool = true) throws(ProtocolError) {
         var reader = ByteReader(bytes)
         let format = try reader.integer(UInt8.self)
-        guard format == Self.format else { throw DatabaseError(.malformed, "request format \(format) is not known") }
+        guard format == Self.format else { throw ProtocolError("request format \(format) is not known") }
         let number = try reader.integer(UInt8.self)
         guard let operation = GroupOperation(rawValue: number) else {
-            throw DatabaseError(.malformed, "operation \(number) is not known")
+            throw ProtocolError("operation \(number) is not known")
         }
         let flags = try reader.integer(UInt8.self)
         let known =
             Self.hasSession | Self.hasStatementIDs | Self.hasReadVersion | Self.hasAttempt | Self.hasToken
             | Self.hasGroups
         guard flags & ~known == 0 else {
-            throw DatabaseError(.malformed, "request flags \(flags) are not known")
+            throw ProtocolError("request flags \(flags) are not known")
         }
         let collection = CollectionID(try reader.integer(UInt32.self))
         let epoch = try reader.integer(UInt64.self)
@@ -206,7 +208,7 @@ public struct GroupRequest: Sendable {
 }
 
 extension ByteReader {
-    mutating func documents(validating: Bool) throws(DatabaseError) -> [Document] {
+    mutating func documents(validating: Bool) throws(ProtocolError) -> [Document] {
         let count = try count(ofAtLeast: 5)
         var documents: [Document] = []
         documents.reserveCapacity(count)

@@ -1,12 +1,11 @@
 import CairnBSON
-import CairnFiles
 
 /// A value in a key of a tablet: its ``KeyEncoding``, or of a long one the beginning and a digest of the whole.
 ///
 /// So a value may be as long as a document. Equality is exact, and so is the order, except among values that agree in
 /// their first ``bytesMax`` bytes. No encoding begins with another one, so the beginning alone never reads as a value.
 public enum StoredValue {
-    static let bytesMax = 256 << 10
+    @inlinable package static var bytesMax: Int { 256 << 10 }
 
     public static func encode(_ value: Value) -> [UInt8] {
         var key = KeyEncoding.encode(value)
@@ -15,14 +14,18 @@ public enum StoredValue {
     }
 
     /// Makes the stored form of the encoding with which `key` ends.
-    @inline(__always)
-    static func shorten(_ key: inout [UInt8], from start: Int) {
-        if key.count - start > bytesMax { key = Array(key[..<(start + bytesMax)]) + Digest.of(key[start...]) }
+    @inlinable @inline(__always)
+    package static func shorten(_ key: inout [UInt8], from start: Int) {
+        if key.count - start > bytesMax { key = shortened(key, from: start) }
+    }
+
+    @usableFromInline
+    static func shortened(_ key: [UInt8], from start: Int) -> [UInt8] {
+        Array(key[..<(start + bytesMax)]) + Digest.of(key[start...])
     }
 
     /// Where `bytes` go on behind the values that they start with, one for each of `descending`; nil for damage.
-    @inline(__always)
-    static func end(ofValuesIn bytes: ArraySlice<UInt8>, descending: [Bool]) -> Int? {
+    package static func end(ofValuesIn bytes: ArraySlice<UInt8>, descending: [Bool]) -> Int? {
         guard bytes.count > bytesMax else { return KeyEncoding.end(ofValuesIn: bytes, descending: descending) }
         var end = bytes.startIndex
         for isDescending in descending {

@@ -138,10 +138,10 @@ public struct CollectionDescriptor: Hashable, Sendable {
         return builder.finish()
     }
 
-    /// - Throws: ``DatabaseError`` with code `malformed`, naming the field; the invariants are checked too.
-    public init(_ document: Document) throws(DatabaseError) {
-        func missing(_ field: String) -> DatabaseError {
-            DatabaseError(.malformed, "collection descriptor: \(field) is missing or wrong")
+    /// - Throws: ``ProtocolError``, naming the field; the invariants are checked too.
+    public init(_ document: Document) throws(ProtocolError) {
+        func missing(_ field: String) -> ProtocolError {
+            ProtocolError("collection descriptor: \(field) is missing or wrong")
         }
         guard let number = document["_id"]?.int64Exactly, let id = UInt32(exactly: number), id > 0 else {
             throw missing("_id")

@@ -13,7 +13,7 @@ public struct CappedLimits: Hashable, Sendable {
     }
 
     /// Nil when the options are not those of a capped collection.
-    init?(options: Document) {
+    package init?(options: Document) {
         guard options["capped"]?.isTruthy ?? false, let bytes = options["size"]?.int64Exactly else { return nil }
         self.init(bytes: bytes, documents: options["max"]?.int64Exactly)
     }

@@ -56,16 +56,16 @@ public struct IndexDescriptor: Hashable, Sendable {
         return builder.finish()
     }
 
-    /// - Throws: ``DatabaseError`` with code `malformed`, naming the field.
-    public init(_ document: Document) throws(DatabaseError) {
+    /// - Throws: ``ProtocolError``, naming the field.
+    public init(_ document: Document) throws(ProtocolError) {
         guard let number = document["id"]?.int64Exactly, let id = UInt16(exactly: number) else {
-            throw DatabaseError(.malformed, "index descriptor: no id")
+            throw ProtocolError("index descriptor: no id")
         }
         guard let name = document["name"]?.stringValue else {
-            throw DatabaseError(.malformed, "index descriptor: no name")
+            throw ProtocolError("index descriptor: no name")
         }
         guard case .document(let key)? = document["key"], !key.isEmpty else {
-            throw DatabaseError(.malformed, "index descriptor \(name): no key")
+            throw ProtocolError("index descriptor \(name): no key")
         }
         self.init(id: IndexID(id), name: name, key: key)
         if case .bool(true)? = document["unique"] { isUnique = true }

@@ -1,6 +1,3 @@
-import CairnRaft
-import CairnReplication
-
 extension ClusterLayout {
     /// Puts every group's replicas on active nodes, and evens replicas and leaders out, with as few moves as that takes.
     ///

@@ -15,6 +15,9 @@ public struct GroupReply: Sendable {
 
     /// Bytes of all its documents.
     public var byteCount: Int { documents.reduce(body.byteCount) { $0 + $1.byteCount } }
+
+    /// Whether a joint read would have taken too long: the groups have to be asked one by one.
+    public var isUnfinished: Bool { body["unfinished"] == true }
 }
 
 /// Why a group did not do what was asked. Nothing was changed, except where ``unavailable(_:)`` leaves it open.
@@ -105,11 +108,11 @@ public enum GroupAnswer: Sendable {
 
     /// Reads what ``encoded()`` wrote; documents are slices of `bytes`, not copies.
     ///
-    /// - Throws: ``DatabaseError`` with code `malformed`.
-    public init(decoding bytes: ArraySlice<UInt8>, validating: Bool = true) throws(DatabaseError) {
+    /// - Throws: ``ProtocolError``.
+    public init(decoding bytes: ArraySlice<UInt8>, validating: Bool = true) throws(ProtocolError) {
         var reader = ByteReader(bytes)
         let format = try reader.integer(UInt8.self)
-        guard format == Self.format else { throw DatabaseError(.malformed, "answer format \(format) is not known") }
+        guard format == Self.format else { throw ProtocolError("answer format \(format) is not known") }
         let kind = try reader.integer(UInt8.self)
         switch kind {
         case 0:
@@ -138,8 +141,17 @@ public enum GroupAnswer: Sendable {
         case 7:
             self = .failure(.claimLost)
         default:
-            throw DatabaseError(.malformed, "answer kind \(kind) is not known")
+            throw ProtocolError("answer kind \(kind) is not known")
         }
         try reader.expectEnd()
+    }
+}
+
+extension GroupAnswer {
+    package var result: Result<GroupReply, GroupFailure> {
+        switch self {
+        case .reply(let reply): .success(reply)
+        case .failure(let failure): .failure(failure)
+        }
     }
 }
