@@ -108,22 +108,21 @@ let package = Package(
             ],
             swiftSettings: swiftSettings),
         .target(
-            name: "CairnSharding",
+            name: "CairnReplica",
             dependencies: [
-                "CairnBSON", "CairnDefects", "CairnFiles", "CairnStorage", "CairnRaft", "CairnQuery", "CairnDatabase",
-                "CairnProtocol",
-                "CairnReplication",
-                .product(name: "DequeModule", package: "swift-collections"),
+                "CairnBSON", "CairnDatabase", "CairnDefects", "CairnFiles", "CairnProtocol", "CairnQuery", "CairnRaft",
+                "CairnReplication", "CairnStorage", .product(name: "DequeModule", package: "swift-collections"),
             ],
+            swiftSettings: swiftSettings),
+        .target(
+            name: "CairnSharding", dependencies: ["CairnBSON", "CairnProtocol", "CairnQuery"],
             swiftSettings: swiftSettings),
 
         // The shells: sockets, clocks and threads.
         .target(
             name: "CairnClient",
             dependencies: [
-                "CairnBSON", "CairnWire", "CairnRaft", "CairnQuery", "CairnDatabase", "CairnProtocol",
-                "CairnReplication",
-                "CairnSharding",
+                "CairnBSON", "CairnProtocol", "CairnQuery", "CairnSharding", "CairnWire",
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "Logging", package: "swift-log"),
@@ -135,7 +134,7 @@ let package = Package(
                 "CMalloc",
                 "CairnBSON", "CairnDefects", "CairnWire", "CairnFiles", "CairnStorage", "CairnRaft", "CairnQuery",
                 "CairnDatabase", "CairnProtocol",
-                "CairnReplication", "CairnSharding", "CairnClient",
+                "CairnReplication", "CairnReplica", "CairnSharding", "CairnClient",
                 .product(name: "Configuration", package: "swift-configuration"),
                 .product(name: "Hummingbird", package: "hummingbird"),
                 .product(name: "Logging", package: "swift-log"),
@@ -152,7 +151,7 @@ let package = Package(
             dependencies: [
                 "CairnBSON", "CairnClient", "CairnDatabase", "CairnProtocol", "CairnFiles", "CairnRaft",
                 "CairnReplication",
-                "CairnServer", "CairnSharding", "CairnWire",
+                "CairnServer", "CairnReplica", "CairnSharding", "CairnWire",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "Configuration", package: "swift-configuration"),
                 .product(name: "Histogram", package: "hdrhistogram-swift"),
@@ -222,14 +221,15 @@ let package = Package(
             dependencies: [
                 "CairnBSON", "CairnDatabase", "CairnProtocol", "CairnFiles", "CairnQuery", "CairnRaft",
                 "CairnReplication",
-                "CairnSharding", "CairnSimulator", "CairnStorage", "CairnTestSupport",
+                "CairnReplica", "CairnSharding", "CairnSimulator", "CairnStorage", "CairnTestSupport",
             ],
             swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnSimulationTests",
             dependencies: [
                 "CairnBSON", "CairnDatabase", "CairnProtocol", "CairnDefects", "CairnFiles", "CairnQuery", "CairnRaft",
-                "CairnReplication", "CairnSharding", "CairnSimulator", "CairnStorage", "CairnTestSupport",
+                "CairnReplication", "CairnReplica", "CairnSharding", "CairnSimulator", "CairnStorage",
+                "CairnTestSupport",
             ],
             swiftSettings: suiteSettings),
         .testTarget(
@@ -237,7 +237,8 @@ let package = Package(
             dependencies: [
                 "CairnBSON", "CairnClient", "CairnDatabase", "CairnProtocol", "CairnDefects", "CairnFiles",
                 "CairnQuery",
-                "CairnRaft", "CairnReplication", "CairnServer", "CairnSharding", "CairnSimulator", "CairnStorage",
+                "CairnRaft", "CairnReplication", "CairnServer", "CairnReplica", "CairnSharding", "CairnSimulator",
+                "CairnStorage",
                 "CairnTestSupport", "CairnWire", .product(name: "NIOEmbedded", package: "swift-nio"),
             ],
             swiftSettings: suiteSettings),

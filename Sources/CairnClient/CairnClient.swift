@@ -1,6 +1,4 @@
 public import CairnBSON
-import CairnRaft
-import CairnReplication
 import CairnSharding
 import CairnWire
 public import NIOCore

@@ -1,4 +1,5 @@
 import CairnDatabase
+import CairnReplica
 import CairnReplication
 import CairnSharding
 import CairnStorage

@@ -1,4 +1,5 @@
 import CairnFiles
+import CairnReplica
 import CairnSharding
 import Logging
 import NIOCore

@@ -4,6 +4,7 @@ import CairnDatabase
 import CairnFiles
 import CairnQuery
 import CairnRaft
+import CairnReplica
 import CairnReplication
 import CairnSharding
 import CairnStorage
@@ -160,7 +161,7 @@ actor NodeLoop {
             let replicas = LoopReplicas(self)
             self.replicas = replicas
             jointReader = JointReader(
-                router: router, replicas: replicas, clock: clock, readers: storage.makeReaders(for: self))
+                leaders: router, replicas: replicas, clock: clock, readers: storage.makeReaders(for: self))
         }
         let interval = TimeAmount.milliseconds(Int64(max(shared.configuration.heartbeatMilliseconds / 2, 5)))
         ticker = eventLoop.scheduleRepeatedTask(initialDelay: interval, delay: interval) { [weak self] _ in

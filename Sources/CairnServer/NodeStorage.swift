@@ -3,6 +3,7 @@ import CairnDatabase
 import CairnFiles
 import CairnQuery
 import CairnRaft
+import CairnReplica
 import CairnReplication
 import CairnSharding
 import CairnStorage

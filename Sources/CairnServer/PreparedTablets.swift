@@ -1,4 +1,5 @@
 import CairnFiles
+import CairnReplica
 import CairnReplication
 import CairnSharding
 import CairnStorage

@@ -1,5 +1,3 @@
-import CairnDatabase
-
 /// What a router remembers of the catalog: collections by name, each at the epoch at which it was read.
 ///
 /// An entry may be outdated without harm: every request carries its epoch, and a group that knows better refuses. Absence
@@ -26,9 +24,6 @@ struct ShardMap {
             return Chunk(SlotRange(lower, upper), group: group)
         }
     }
-
-    /// The owner that no group is: while a collection is between two placements nobody may read or write it.
-    static let nobody = UInt32.max
 
     static func whole(in group: UInt32) -> [Chunk] {
         [Chunk(.all, group: group)]

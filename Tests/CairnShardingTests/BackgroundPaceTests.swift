@@ -1,5 +1,6 @@
 import Testing
 
+@testable import CairnReplica
 @testable import CairnSharding
 
 /// Steps of work in the background, of whichever group, make way for clients of the same loop.

@@ -1,12 +1,13 @@
 import CairnBSON
-@testable import CairnDatabase
 import CairnFiles
 import CairnRaft
+import CairnReplica
 import CairnReplication
 import CairnSharding
 import CairnSimulator
 import CairnStorage
 import Testing
+@testable import CairnDatabase
 
 @Suite("A replica whose tablet is damaged")
 struct DamagedReplicaTests {

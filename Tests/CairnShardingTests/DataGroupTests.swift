@@ -1,6 +1,7 @@
 import CairnBSON
 import CairnDatabase
 import CairnRaft
+import CairnReplica
 import CairnReplication
 import CairnSharding
 import CairnSimulator

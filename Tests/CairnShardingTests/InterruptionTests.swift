@@ -4,6 +4,7 @@ import CairnQuery
 import CairnReplication
 import Testing
 
+@testable import CairnReplica
 @testable import CairnSharding
 
 /// Commands whose clients went, or that somebody killed: their task is cancelled.

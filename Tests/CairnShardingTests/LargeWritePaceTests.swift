@@ -7,6 +7,7 @@ import CairnStorage
 import CairnTestSupport
 import Testing
 
+@testable import CairnReplica
 @testable import CairnSharding
 
 /// Large writes are cut by the clock, and pause while somebody else asks for little.

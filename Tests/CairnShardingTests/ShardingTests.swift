@@ -5,6 +5,7 @@ import CairnRaft
 import CairnReplication
 import Testing
 
+@testable import CairnReplica
 @testable import CairnSharding
 
 @Suite("Slots, maps, layouts")
@@ -125,7 +126,7 @@ struct ShardingTests {
     @Test func catalogEntriesSurviveTheirDocuments() throws {
         let descriptor = CollectionDescriptor(
             id: CollectionID(100), uuid: Array(0..<16), database: "d", name: "c", epoch: 5,
-            chunks: ShardMap.whole(in: ShardMap.nobody))
+            chunks: ShardMap.whole(in: Chunk.nobody))
         let entry = CatalogEntry(
             descriptor, state: .moving, since: 77, restore: ShardMap.spread(over: [1, 2, 3]))
         let read = try CatalogEntry(entry.document)

@@ -5,6 +5,7 @@ import CairnReplication
 import CairnSimulator
 import Testing
 
+@testable import CairnReplica
 @testable import CairnSharding
 
 @Suite("Reads that wait for more of a capped collection")

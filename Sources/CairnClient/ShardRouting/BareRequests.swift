@@ -1,7 +1,4 @@
 import CairnBSON
-import CairnDatabase
-import CairnRaft
-import CairnReplication
 import CairnSharding
 import CairnWire
 import NIOCore

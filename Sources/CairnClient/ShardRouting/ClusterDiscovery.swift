@@ -1,6 +1,4 @@
 import CairnBSON
-import CairnRaft
-import CairnReplication
 import CairnSharding
 import NIOCore
 

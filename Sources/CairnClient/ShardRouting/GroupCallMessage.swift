@@ -1,5 +1,4 @@
-import CairnDatabase
-import CairnReplication
+import CairnProtocol
 import CairnWire
 
 /// The message of the command `{cairnGroupCall: <request bytes>, group: <number>, $db: "admin"}`, written in one piece: the

@@ -10,6 +10,9 @@ public struct Chunk: Hashable, Sendable {
         self.slots = slots
         self.group = group
     }
+
+    /// The owner that no group is: while a collection is between two placements nobody may read or write it.
+    package static let nobody = UInt32.max
 }
 
 /// Everything the cluster knows about one collection, at one epoch.
@@ -104,6 +107,12 @@ public struct CollectionDescriptor: Hashable, Sendable {
 
     /// Whether it has all that it needs if its documents are in several groups.
     public var canBeSpread: Bool { cappedLimits == nil && !indexes.contains(where: \.needsOneGroup) }
+
+    /// Whether it is whole in one group, and only for as long as it is small.
+    package var isOutgrowable: Bool {
+        placement == .spread && options["collation"] == nil && canBeSpread && groups.count == 1
+            && groups != [Chunk.nobody]
+    }
 
     /// What the index on `_id` is called: `_id_`, unless `create` was given a `clusteredIndex` with another name.
     public var idIndexName: String { options["clusteredIndex"]?.asDocument?["name"]?.stringValue ?? "_id_" }

@@ -30,6 +30,7 @@ extension NodeLoop {
         guard let router else { return [:] }
         return await withTaskExecutorPreference(tasks) {
             await router.appliedIndexes(of: groups, deadline: clock.nanoseconds + 500_000_000)
+                .mapValues { LogIndex(rawValue: $0) }
         }
     }
 }

@@ -1,6 +1,7 @@
 import CairnFiles
 public import CairnRaft
-public import CairnReplication
+import CairnReplica
+import CairnReplication
 import CairnSharding
 import CairnStorage
 

@@ -1,7 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnReplication
 
 /// The catalog, as the router reads and changes it in the meta group.
 ///

@@ -1,7 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnReplication
 
 /// The changes of the catalog, step by step. Each step is one conditional write in the meta group or an idempotent request
 /// to the groups, so that a change cut short anywhere is finished or undone by whoever meets it next.

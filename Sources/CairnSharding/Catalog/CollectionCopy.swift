@@ -1,7 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnReplication
 
 /// How a copy differs from its original, whose place it takes.
 struct CopyShape {

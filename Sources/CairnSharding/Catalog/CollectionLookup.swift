@@ -1,4 +1,3 @@
-import CairnDatabase
 import CairnQuery
 
 extension Router {

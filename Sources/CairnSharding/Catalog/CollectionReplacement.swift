@@ -1,7 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnReplication
 
 extension Router {
     /// Gives a collection the name of another, which is dropped: what `$out` ends with, and `renameCollection` with

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
 
 /// The states of a collection of which a copy is made, to take its place.
@@ -33,7 +32,7 @@ extension Router {
         var closed = entry.descriptor
         closed.isSealed = false
         closed.epoch += 1
-        closed.chunks = ShardMap.whole(in: ShardMap.nobody)
+        closed.chunks = ShardMap.whole(in: Chunk.nobody)
         let next = CatalogEntry(
             closed, state: .moving, since: clock.wallMilliseconds, restore: entry.descriptor.chunks)
         return try await advance(entry, to: next, deadline: deadline)

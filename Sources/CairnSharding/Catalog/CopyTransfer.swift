@@ -1,8 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnReplication
-import CairnStorage
 
 /// Carries what the groups of a collection have into its copy, and keeps the copy up with them.
 ///

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
 
 /// What a view is: a pipeline over a collection, or over another view, of its database.

@@ -1,8 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnRaft
-import CairnReplication
 
 // A query over several groups is short more often than not: fifty documents in an order, what one customer ordered. To ask each group costs
 // more than to answer then. So a node that has replicas of all of them is asked first for the whole result (``JointReader``), and the groups

@@ -1,8 +1,5 @@
 import CairnBSON
-import CairnDatabase
 public import CairnQuery
-public import CairnRaft
-public import CairnReplication
 
 /// The layout in the meta group: one document, which is changed only on condition that nobody else changed it.
 extension Router {
@@ -61,12 +58,12 @@ extension Router {
     }
 
     /// How far the leaders of these groups have applied their logs; a group whose leader does not answer is left out.
-    public func appliedIndexes(of groups: [GroupID], deadline: UInt64) async -> [GroupID: LogIndex] {
+    public func appliedIndexes(of groups: [GroupID], deadline: UInt64) async -> [GroupID: UInt64] {
         let questions = groups.map { Question($0, GroupRequest(.members, collection: .system)) }
-        var found: [GroupID: LogIndex] = [:]
+        var found: [GroupID: UInt64] = [:]
         for case (let group, .success(let reply)) in zip(groups, await ask(questions, deadline: deadline)) {
             // Earlier builds do not say.
-            found[group] = LogIndex(rawValue: UInt64(clamping: reply.body["applied"]?.int64Exactly ?? 0))
+            found[group] = UInt64(clamping: reply.body["applied"]?.int64Exactly ?? 0)
         }
         return found
     }

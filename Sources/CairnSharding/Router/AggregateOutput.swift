@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
 
 /// `$out` and `$merge`: results of a pipeline that are written instead of given to the client.

@@ -1,8 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnRaft
-import CairnReplication
 
 /// What became of a request to one group, once every repetition that is safe has been tried.
 typealias GroupResult = Result<GroupReply, GroupFailure>
@@ -274,5 +271,16 @@ extension GroupRequest {
         case .getMore: false
         default: true
         }
+    }
+}
+
+extension Router: GroupLeaders {
+    public var groupCount: Int { layout.groups.count }
+
+    public func ask(
+        leaderOf group: GroupID, _ request: GroupRequest, deadline: UInt64,
+        completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
+    ) {
+        start(Question(group, request), deadline: deadline, completion: completion)
     }
 }

@@ -1,6 +1,3 @@
-import CairnDatabase
-import CairnRaft
-import CairnReplication
 import Synchronization
 
 /// One answer, for which no collection is needed.

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
 
 /// One operation of a `bulkWrite`, as `insert`, `update` or `delete` takes it.

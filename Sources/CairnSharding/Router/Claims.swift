@@ -1,7 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnReplication
 
 /// A try of a numbered write whose group is chosen by a search; see `Evaluator+Claims`.
 struct Claim {

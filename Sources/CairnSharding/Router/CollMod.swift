@@ -1,7 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnReplication
 
 extension Router {
     /// `collMod`: validators, the limits of a capped collection, when documents expire, and of one index whether it is hidden.

@@ -1,7 +1,3 @@
-import CairnDatabase
-import CairnRaft
-import CairnReplication
-
 /// Where the documents of a collection live that one group has, as a router knows it by now.
 package struct CollectionHome: Sendable {
     package let collection: CollectionID

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
 
 /// The options of a collection as `create` takes them: checked, and as the catalog keeps them.

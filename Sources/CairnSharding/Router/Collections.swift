@@ -1,7 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnReplication
 
 /// Commands about collections and databases. A database exists while it has a collection.
 extension Router {

@@ -1,4 +1,3 @@
-import CairnDatabase
 import CairnQuery
 
 /// Why a command, or one round of it, did not get its answer from a group.

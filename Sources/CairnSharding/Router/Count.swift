@@ -1,7 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnReplication
 
 extension Router {
     /// `count`: the sum over the groups; skip and limit are applied to the sum.

@@ -1,7 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnReplication
 
 extension Router {
     /// `explain`: which groups a command would ask and what each would do, in the shape of MongoDB's routers.

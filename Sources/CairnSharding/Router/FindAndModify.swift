@@ -1,7 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnReplication
 
 /// `findAndModify`. The document is looked for in all groups when its `_id` is not given, in the order of `sort`, and
 /// then changed where it lives; as with other single writes, a lost race starts the search again.

@@ -1,7 +1,3 @@
-public import CairnDatabase
-public import CairnRaft
-public import CairnReplication
-
 /// Carries a request to a group's replica on a node: by a call when it lives on this loop, by a hop to another loop of
 /// the node, or over a peer connection.
 ///

@@ -1,8 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnReplication
-import CairnStorage
 
 /// The same query on several groups, whose answers belong to one moment.
 ///

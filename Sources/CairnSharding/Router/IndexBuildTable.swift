@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnDatabase
 
 /// How far the index builds have come that a router drives, for those who want to see it (`currentOp`).
 public struct IndexBuildTable {

@@ -1,7 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnReplication
 
 // Indexes whose entries depend on a build's rules (``IndexDescriptor/rules``). Any node may come to lead a group, so
 // new rules are taken only once all nodes have them.

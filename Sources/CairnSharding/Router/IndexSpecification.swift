@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
 
 /// An element of the `indexes` of `createIndexes`, checked.

@@ -1,6 +1,3 @@
-import CairnRaft
-import CairnReplication
-
 /// Where a router believes each group's leader to be.
 ///
 /// A belief costs nothing but a detour when it is wrong: the node that is asked refuses, and says who leads if it knows.

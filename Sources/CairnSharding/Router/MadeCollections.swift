@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
 
 /// Collections that clients can read like any other and nobody can write: their documents are made when they are asked for, from

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
 
 // The order of documents of which nobody asked an order.

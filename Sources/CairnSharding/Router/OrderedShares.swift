@@ -1,4 +1,3 @@
-import CairnDatabase
 import CairnQuery
 
 // The first documents in an order are spread over the groups by chance, about evenly. So each group is first asked for little

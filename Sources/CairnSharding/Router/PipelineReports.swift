@@ -1,8 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnRaft
-import CairnReplication
 
 /// The documents of stages that are about something else than a collection's documents.
 extension Router {

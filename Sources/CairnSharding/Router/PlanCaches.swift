@@ -1,7 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnReplication
 
 /// What the replicas of a collection remember of plans: `$planCacheStats` and the commands that are about it.
 ///

@@ -1,7 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnReplication
 
 /// Carries out the commands of clients: finds out which groups a command concerns, asks them, and puts their answers
 /// together as MongoDB would have answered.

@@ -1,8 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnRaft
-import CairnReplication
 import Synchronization
 
 /// One group's share of a cursor.

@@ -1,5 +1,3 @@
-import CairnDatabase
-
 /// Sessions of the router's own, for writes whose client numbered none.
 ///
 /// A group remembers what it did under a session and number, so that the router may send a write again when an answer is

@@ -1,7 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnReplication
 
 /// Spreading a collection that began whole in one group: on a client's request, or because it has outgrown the group.
 extension Router {
@@ -83,13 +81,5 @@ extension Router {
                 options: current.options, indexes: current.indexes, keepsIdentity: true, isSpread: true, yields: true)
         }
         return isSpread
-    }
-}
-
-extension CollectionDescriptor {
-    /// Whether it is whole in one group, and only for as long as it is small.
-    var isOutgrowable: Bool {
-        placement == .spread && options["collation"] == nil && canBeSpread && groups.count == 1
-            && groups != [ShardMap.nobody]
     }
 }

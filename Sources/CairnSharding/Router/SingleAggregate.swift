@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
 
 // Pipelines over a collection that one group has whole. The group parses what it is sent, and refuses what is wrong with it, so the router

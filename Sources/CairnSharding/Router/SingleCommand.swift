@@ -1,8 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnRaft
-import CairnReplication
 
 /// Commands that one group carries out, on a collection that the router knows, which is what most commands are: an insert of one
 /// document, a find or an update of one that its `_id` names, any find and most pipelines where one group has the whole collection, and

@@ -1,7 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnReplication
 
 /// What the groups counted of one collection, together.
 struct CollectionStatistics {

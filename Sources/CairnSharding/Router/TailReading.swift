@@ -1,7 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnReplication
 
 /// A tailable cursor over a capped collection: it stays open at the end, where more may come.
 ///

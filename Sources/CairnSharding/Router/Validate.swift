@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
 
 /// `validate`: every group compares its indexes with its documents, as they are at one version of the group.

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
 
 /// Reads of views: each becomes a pipeline behind the view's own, over the collection below.

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
 
 /// Views: made, changed and dropped in the catalog alone.
@@ -35,7 +34,7 @@ extension Router {
             }
             try await check(definition, as: namespace, deadline: deadline)
             if try await createCollection(
-                namespace, options: definition.options, chunks: ShardMap.whole(in: ShardMap.nobody), deadline: deadline)
+                namespace, options: definition.options, chunks: ShardMap.whole(in: Chunk.nobody), deadline: deadline)
                 != nil
             {
                 return Router.done

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
 
 // Work of commands that may take long without waiting for anybody: it leaves the loop, on which others would wait for it.

@@ -1,7 +1,5 @@
 import CairnBSON
-import CairnDatabase
 import CairnQuery
-import CairnReplication
 
 /// What `insert`, `update` and `delete` have in common.
 extension Router {

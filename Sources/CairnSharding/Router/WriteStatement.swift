@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnDatabase
 
 /// One statement of an `update` or `delete` command.
 struct WriteStatement: Sendable {

@@ -3,6 +3,7 @@ import CairnDatabase
 import CairnFiles
 import CairnQuery
 import CairnRaft
+import CairnReplica
 import CairnReplication
 import CairnSharding
 import CairnSimulator
@@ -52,7 +53,7 @@ final class TestCluster: GroupGateway {
             try new.becomeLeader()
         }
         for _ in 0..<routerCount { addRouter(options) }
-        jointReader = JointReader(router: routers[0], replicas: self, clock: clock, readers: readers)
+        jointReader = JointReader(leaders: routers[0], replicas: self, clock: clock, readers: readers)
     }
 
     /// - Returns: its number, for ``run(_:sequences:database:session:router:)`` and the like.

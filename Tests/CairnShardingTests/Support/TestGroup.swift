@@ -1,6 +1,7 @@
 import CairnDatabase
 import CairnFiles
 import CairnRaft
+import CairnReplica
 import CairnReplication
 import CairnSharding
 import CairnSimulator

@@ -1,4 +1,5 @@
 import CairnRaft
+import CairnReplica
 import CairnReplication
 import CairnSharding
 

@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnRaft
+import CairnReplica
 import CairnReplication
 import CairnSharding
 

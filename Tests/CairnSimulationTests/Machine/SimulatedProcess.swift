@@ -2,6 +2,7 @@ import CairnBSON
 import CairnDatabase
 import CairnFiles
 import CairnRaft
+import CairnReplica
 import CairnReplication
 import CairnSharding
 import CairnSimulator
@@ -74,7 +75,7 @@ final class SimulatedProcess {
             layout: layout, gateway: gateway, clock: clock, options: simulation.routerOptions, random: { random.next() }
         )
         jointReader = JointReader(
-            router: router, replicas: self, clock: clock, readers: simulation.plan.defersReads ? readers : nil)
+            leaders: router, replicas: self, clock: clock, readers: simulation.plan.defersReads ? readers : nil)
         try hostGroups()
         scheduleTick()
         scheduleSecond()

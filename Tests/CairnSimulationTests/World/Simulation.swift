@@ -1,6 +1,7 @@
 import CairnDatabase
 import CairnDefects
 import CairnRaft
+import CairnReplica
 import CairnReplication
 import CairnSharding
 import CairnStorage

@@ -1,5 +1,3 @@
-import CairnDatabase
-
 /// Time as a router or a group may know it: read when asked for, never cached, and waited for without a thread.
 ///
 /// The server implements it with its event loop, tests with a number that they advance.
@@ -33,10 +31,4 @@ extension RouterClock {
     public func afterOthers(_ work: @escaping () -> Void) { schedule(afterNanoseconds: 0, work) }
 
     public func note(work nanoseconds: UInt64, _ what: () -> String) {}
-
-    /// The time as requests of groups are evaluated with it.
-    var context: EvaluationContext {
-        EvaluationContext(
-            nowMilliseconds: UInt64(max(0, wallMilliseconds)), monotonicMilliseconds: nanoseconds / 1_000_000)
-    }
 }

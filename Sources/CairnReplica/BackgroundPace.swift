@@ -1,3 +1,4 @@
+import CairnProtocol
 import DequeModule
 
 /// When the groups of one loop may go on with work that nobody's next request waits for.

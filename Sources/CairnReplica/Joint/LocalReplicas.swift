@@ -1,6 +1,6 @@
 public import CairnDatabase
-public import CairnReplication
-public import CairnStorage
+import CairnReplication
+import CairnStorage
 
 /// The replicas that a node has, on whatever loops they live.
 public protocol LocalReplicas: AnyObject {

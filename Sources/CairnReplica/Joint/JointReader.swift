@@ -12,7 +12,7 @@ import CairnStorage
 ///
 /// - Note: not `Sendable`; it lives on one loop of the node, with the router whose connections it uses.
 public final class JointReader {
-    private unowned let router: Router
+    private unowned let leaders: any GroupLeaders
     private weak var replicas: (any LocalReplicas)?
     private let clock: any RouterClock
     private let readers: (any ReaderPool)?
@@ -57,12 +57,12 @@ public final class JointReader {
     }
 
     /// - Parameters:
-    ///   - router: asks the leaders.
+    ///   - leaders: closes versions with them.
     ///   - readers: where reads go that have to wait for the disk; without, they are waited for.
     public init(
-        router: Router, replicas: any LocalReplicas, clock: any RouterClock, readers: (any ReaderPool)?
+        leaders: any GroupLeaders, replicas: any LocalReplicas, clock: any RouterClock, readers: (any ReaderPool)?
     ) {
-        self.router = router
+        self.leaders = leaders
         self.replicas = replicas
         self.clock = clock
         self.readers = readers
@@ -74,7 +74,7 @@ public final class JointReader {
     public func execute(_ request: GroupRequest, completion: @escaping (Result<GroupReply, GroupFailure>) -> Void) {
         guard request.operation == .find || request.operation == .aggregate, waiting.count < Self.waitingMax,
             // Each of them is asked, so what a peer may name is bounded by what there is.
-            request.groups.count <= router.layout.groups.count
+            request.groups.count <= leaders.groupCount
         else {
             return clock.schedule(afterNanoseconds: 0) {
                 completion(.failure(.unavailable("this node cannot read several groups together now")))
@@ -107,7 +107,7 @@ public final class JointReader {
         var isBehind = false
         let request = GroupRequest(.closeVersion, collection: .system, readVersion: round.version)
         for (place, group) in round.groups.enumerated() {
-            router.start(Question(group, request), deadline: round.deadline) { [weak self] result in
+            leaders.ask(leaderOf: group, request, deadline: round.deadline) { [weak self] result in
                 guard let self, !round.isOver else { return }
                 guard case .success(let reply) = result else {
                     return end(round, .unavailable("group \(group) did not close a version in time"))
