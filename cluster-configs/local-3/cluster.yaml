@@ -1,5 +1,6 @@
 # A cluster of three nodes on this machine. All nodes read this one file; `--node N` says which of them one is.
 # Every key can also be set by environment (CAIRN_RAFT_HEARTBEAT_MS=50) or, where `cairn serve --help` says so, by flag.
+# Sources/cairn/Cairn.docc/Configuration.md has the range of each key, and says whether it can change later.
 
 cluster:
   # All nodes of a cluster share this name; peers of another name are refused.
@@ -14,25 +15,30 @@ cluster:
   # Copies of everything. A cluster goes on while a majority of them lives.
   # This is the number that it begins with; `cairn cluster replicas` changes it later.
   replicas: 3
-  # Seconds of a node's silence after which its replicas are made anew on other nodes, if there are enough; 0 leaves that to
-  # `cairn node drain`.
+  # Seconds of a node's silence after which its replicas are made anew on other nodes, if there are enough; 0 leaves
+  # that to `cairn node drain`.
   rebuild-after-seconds: 600
-  # Bytes on the disk at which a collection is spread over all groups, while clients use it. Until then it is whole in one group, with
-  # the others of its database. 0 spreads every new collection from the start.
+  # Bytes on the disk at which a collection is spread over all groups, while clients use it. Until then it is whole in
+  # one group, with the others of its database. 0 spreads every new collection from the start.
   spread-at-bytes: 536870912
 
 node:
+  # Which of the nodes above this is, and its folder. Nodes that share a file get both by --node and --data.
+  # id: 1
+  # data: /var/lib/cairn
   # Where to listen for clients instead of the node's client address, which one of them has to cover: HOST or HOST:PORT.
   # listen: ["127.0.0.1", "[::1]"]
   # Threads that serve clients and groups. One is best where nodes share the cores of a machine.
   event-loops: 1
   # Connections that clients may hold at once.
   connections: 10000
+  # Whether tests may cut the node off from its peers and make its commands fail. Not for production.
+  # test-commands: false
 
 raft:
   # Milliseconds between a leader's heartbeats (10 to 1,000).
   heartbeat-ms: 100
-  # Milliseconds without one after which a follower may campaign (at least five heartbeats).
+  # A follower campaigns after half to all of this time without one (at least five heartbeats; the same on all nodes).
   election-timeout-ms: 1000
   # Milliseconds without a request after which a group falls silent, until somebody needs it: no heartbeats, no timers.
   # 0 keeps all groups awake.
@@ -44,20 +50,21 @@ raft:
 storage:
   # Bytes of writes that a group collects in memory before they become a table.
   memtable-bytes: 33554432
-  # Whether a tablet keeps a log of its own. The Raft log makes everything durable already; this one only spares its replay
-  # after a SIGKILL, for a second write of everything.
+  # Whether a tablet keeps a log of its own. The Raft log makes everything durable already; this one only spares its
+  # replay after a SIGKILL, for a second write of everything.
   tablet-wal: false
-  # Bytes of table blocks that all groups of a node keep in memory. Left out, a node takes half of what memtables and queries
-  # leave of the memory that it may use, shared with the other nodes at its host, and says so in its log when it starts.
+  # Bytes of table blocks that all groups of a node keep in memory. Left out, a node takes half of what memtables and
+  # queries leave of the memory that it may use, shared with the other nodes at its host, and says so in its log when it
+  # starts.
   # cache-bytes: 268435456
   # Threads that read what is not in the cache, and run queries that look at many documents. As many again fetch
   # single documents, which so wait for no query.
   reader-threads: 4
-  # Bytes of that cache and the memtables of all groups together: beyond it the largest memtable is written out early, and
-  # writes slow down. 0 is the cache and 256 MiB, or the cache and four memtables if that is more.
+  # Bytes of that cache and the memtables of all groups together: beyond it the largest memtable is written out early,
+  # and writes slow down. 0 is the cache and 256 MiB, or the cache and four memtables if that is more.
   memory-bytes: 0
-  # Bytes of the disk that stay free. Below it a node gives its leaderships to nodes with room and takes deletes only; below
-  # half of it nothing, until there is room again.
+  # Bytes of the disk that stay free. Below it a node gives its leaderships to nodes with room and takes deletes only;
+  # below half of it nothing, until there is room again.
   reserve-bytes: 268435456
   # Bytes a second that compactions may write, beyond the pauses that they make anyway while nobody waits for them;
   # 0 sets no limit.
@@ -65,12 +72,13 @@ storage:
   # Seconds between two passes over the indexes with expireAfterSeconds, which delete what is past.
   ttl-sleep-seconds: 60
 
-# Data at rest is encrypted where a master key is given: 64 hexadecimal digits that `cairn key generate` prints, in a file,
-# from a command, or in the environment as CAIRN_ENCRYPTION_KEY. In a folder that was in the clear before, what is written
-# from then on is encrypted; older files stay as they are until compactions replace them.
+# Data at rest is encrypted where a master key is given: 64 hexadecimal digits that `cairn key generate` prints, in a
+# file, from a command, or in the environment as CAIRN_ENCRYPTION_KEY. In a folder that was in the clear before, what is
+# written from then on is encrypted; older files stay as they are until compactions replace them.
 # encryption:
 #   key-file: /etc/cairn/master.key
 #   key-command: "vault kv get -field=key secret/cairn"
+#   key: the digits themselves; better given in the environment than here
 
 log:
   # trace, debug, info, notice, warning, error or critical
