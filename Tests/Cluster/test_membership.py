@@ -255,7 +255,7 @@ def test_a_node_is_not_ready_while_it_catches_up(own_cluster, way):
     assert all(group["appliedIndex"] >= wanted[n]["commitIndex"] for n, group in own_cluster.status(3).items())
 
 
-def test_the_rolling_restart_of_the_readme_gives_no_error_and_no_wait_of_a_second(own_cluster):
+def test_the_rolling_restart_of_the_manual_gives_no_error_and_no_wait_of_a_second(own_cluster):
     cluster = own_cluster
     with Load(cluster, "rolling", writers=4) as load:
         load.wait(100)
