@@ -172,7 +172,8 @@ let package = Package(
         // Tests: a folder a module, and what they share. Each names every module that it imports: it is not built anew
         // after a change of one that it has by way of another.
         .target(
-            name: "CairnTestSupport", dependencies: [.product(name: "HeapModule", package: "swift-collections")],
+            name: "CairnTestSupport",
+            dependencies: ["CairnIdentifiers", .product(name: "HeapModule", package: "swift-collections")],
             path: "Tests/CairnTestSupport", swiftSettings: testSettings),
         .target(
             name: "CairnSimulator", dependencies: ["CairnFiles", "CairnTestSupport"], path: "Tests/CairnSimulator",

@@ -26,7 +26,7 @@ import CairnStorage
 /// - Note: not `Sendable`; everything happens on the loop that the group lives on.
 public final class GroupDatabase {
     /// The group's number, which chunks of descriptors name.
-    public let group: UInt32
+    public let group: GroupID
     let options: GroupDatabaseOptions
     /// The tablet. ``replaceEngine(_:)`` exchanges it when a snapshot was installed.
     public private(set) var engine: Engine
@@ -49,7 +49,7 @@ public final class GroupDatabase {
     /// Opens the database that a tablet holds.
     ///
     /// - Throws: ``DatabaseError`` when the system space cannot be read or does not decode.
-    public init(engine: Engine, group: UInt32, options: GroupDatabaseOptions = GroupDatabaseOptions())
+    public init(engine: Engine, group: GroupID, options: GroupDatabaseOptions = GroupDatabaseOptions())
         throws(DatabaseError)
     {
         self.engine = engine

@@ -6,7 +6,7 @@ extension DataGroup {
     public func outgrown(_ bytes: UInt64) -> [(collection: CollectionDescriptor, bytes: UInt64)] {
         guard role.isLeader else { return [] }
         return database.collections(largerThan: bytes).filter { collection, _ in
-            collection.isOutgrowable && collection.groups == [group.rawValue] && !collection.isSealed
+            collection.isOutgrowable && collection.groups == [group] && !collection.isSealed
                 // A few documents that change often fill tables too, with versions that the next merge drops.
                 && database.documentBytes(of: collection.id) ?? bytes > bytes / 16
         }

@@ -172,7 +172,7 @@ public final class DataGroup {
         let tablet = try TabletDirectory.current(in: directory, fileSystem)
         try TabletDirectory.removeOthers(than: tablet, in: directory, fileSystem)
         func openDatabase(_ path: String) throws -> GroupDatabase {
-            try GroupDatabase(engine: try openEngine(path), group: group.rawValue, options: databaseOptions)
+            try GroupDatabase(engine: try openEngine(path), group: group, options: databaseOptions)
         }
         openingDamage = try TabletDirectory.notedDamage(in: directory, fileSystem)
         if openingDamage == nil {
@@ -299,7 +299,7 @@ public final class DataGroup {
 
     var notLeader: GroupFailure {
         let leader = consensus?.leader(of: group)
-        return .notLeader(hint: leader == node ? nil : leader?.rawValue)
+        return .notLeader(hint: leader == node ? nil : leader)
     }
 
     /// As ``notLeader`` for what was begun here: of a write that has done its first shares another leader must not
@@ -439,7 +439,7 @@ public final class DataGroup {
             case .success(let index):
                 reads.append((index, waiting))
             case .failure(.notLeader(let leader)):
-                later(waiting, .failure(.notLeader(hint: leader.flatMap { $0 == self.node ? nil : $0.rawValue })))
+                later(waiting, .failure(.notLeader(hint: leader.flatMap { $0 == self.node ? nil : $0 })))
             case .failure(let error):
                 later(waiting, .failure(.unavailable("leadership could not be confirmed: \(error)")))
             }

@@ -17,7 +17,7 @@ extension NodeLoop {
     /// What tells whether a collection is being loaded: its documents. Its tables grow by leaps, and shrink when they
     /// are merged and compressed.
     private func loadedBytes(of collection: CollectionDescriptor) -> UInt64? {
-        collection.groups.first.flatMap { groups[GroupID($0)] }?.database.documentBytes(of: collection.id)
+        collection.groups.first.flatMap { groups[$0] }?.database.documentBytes(of: collection.id)
     }
 
     /// Spreads the collections that have outgrown their groups, of those that are led here, one after the other. To be called every second.

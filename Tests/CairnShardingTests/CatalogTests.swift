@@ -151,7 +151,7 @@ struct CatalogTests {
         #expect(try await cluster.ok(["count": "users"])["n"] == 3)
         let owners = (1...6).filter { number in
             cluster.group(number).replica.database.descriptors.contains {
-                $0.name == "users" && $0.groups == [UInt32(number)]
+                $0.name == "users" && $0.groups == [GroupID(UInt32(number))]
             }
         }
         #expect(owners.count == 1)

@@ -191,7 +191,7 @@ struct JointReadTests {
     }
 
     @Test func ofMoreGroupsThanThereAreAskNobody() throws {
-        let request = GroupRequest(.find, collection: .system, groups: Array(1...1_000_000))
+        let request = GroupRequest(.find, collection: .system, groups: (1...1_000_000).map { GroupID($0) })
         var refused = false
         cluster.call(request, to: GroupID(1), at: NodeID(rawValue: 1), deadline: .max) { result in
             if case .failure(.unavailable) = result { refused = true }

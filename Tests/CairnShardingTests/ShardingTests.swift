@@ -12,11 +12,11 @@ import Testing
 struct ShardingTests {
     @Test func hashSlotsAreEvenOverSequentialKeys() {
         for groups in [2, 6, 7] {
-            let chunks = ShardMap.spread(over: (1...UInt32(groups)).map { $0 })
+            let chunks = ShardMap.spread(over: (1...UInt32(groups)).map { GroupID($0) })
             #expect(chunks.first?.slots.lower == 0 && chunks.last?.slots.upper == HashSlot.count)
             let descriptor = CollectionDescriptor(
                 id: CollectionID(100), uuid: [UInt8](repeating: 0, count: 16), database: "d", name: "c", chunks: chunks)
-            var counts = [UInt32: Int]()
+            var counts = [GroupID: Int]()
             let total = 30_000
             for number in 0..<total {
                 counts[Targeting.group(of: .int32(Int32(number)), in: descriptor), default: 0] += 1

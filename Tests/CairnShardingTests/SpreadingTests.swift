@@ -16,7 +16,7 @@ struct SpreadingTests {
         _ = try await cluster.insert("others", [["_id": 1]])
         #expect(cluster.placement() == (1, false) && cluster.placement("others") == (1, false))
         let groups = (1...6).filter { number in
-            cluster.group(number).replica.database.descriptors.contains { $0.groups.contains(UInt32(number)) }
+            cluster.group(number).replica.database.descriptors.contains { $0.groups.contains(GroupID(UInt32(number))) }
         }
         #expect(groups.count == 1, "\(groups)")
         let before = try await cluster.listed()

@@ -43,7 +43,7 @@ package struct BareRequests: Sendable {
                 switch ClusterGateway.result(of: result) {
                 case .success(let reply): answer(mistake(reply))
                 case .failure(.notLeader(let hint?)) where refusals < connections.count:
-                    leader.value = NodeID(rawValue: hint)
+                    leader.value = hint
                     send(request, refusals: refusals + 1, answer: answer, mistake: mistake)
                 case .failure(let error): answer("\(error)")
                 }

@@ -8,13 +8,13 @@ import CairnStorage
 /// go by. They are values, and sharing costs nothing until one changes.
 struct Catalog {
     /// The group's own number: which chunks of a descriptor are its.
-    let group: UInt32
+    let group: GroupID
     private(set) var collections: [CollectionID: CollectionState] = [:]
     private(set) var dropped: Set<CollectionID> = []
     private var flags: [CollectionID: [IndexID: IndexFlags]] = [:]
     private(set) var ceiling = Version(rawValue: 0)
 
-    init(group: UInt32) {
+    init(group: GroupID) {
         self.group = group
     }
 
@@ -28,7 +28,7 @@ struct Catalog {
     /// Reads the system space of the applied state.
     ///
     /// - Throws: ``DatabaseError`` with code `corruption` or `storage`.
-    init(group: UInt32, reading engine: Engine) throws {
+    init(group: GroupID, reading engine: Engine) throws {
         self.init(group: group)
         let version = engine.lastVersion
         for kind in [SystemKey.Kind.ceiling, .dropped, .indexFlags, .descriptor] {

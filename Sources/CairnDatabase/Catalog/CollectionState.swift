@@ -113,7 +113,7 @@ final class CollectionState: Sendable {
     ///   - flags: of each index as the group has stored them.
     ///   - previous: the state that this one replaces, whose knowledge of when an index became ready is kept.
     init(
-        _ descriptor: CollectionDescriptor, group: UInt32, flags: [IndexID: IndexFlags], previous: CollectionState?,
+        _ descriptor: CollectionDescriptor, group: GroupID, flags: [IndexID: IndexFlags], previous: CollectionState?,
         at version: Version
     ) throws {
         self.descriptor = descriptor

@@ -4,7 +4,7 @@ import Synchronization
 /// What one replica gives to a read over several groups (``JointRead``): its tablet, and the collections as it has applied them.
 /// It may be used on any thread.
 public struct GroupShare: Sendable {
-    public let group: UInt32
+    public let group: GroupID
     let engine: Engine
     let catalog: Catalog
     let options: GroupDatabaseOptions

@@ -5,7 +5,7 @@ import CairnStorage
 /// A read of one collection, with all that its answer depends on, so that it can run on any thread.
 struct Query: Sendable {
     let engine: Engine
-    let group: UInt32
+    let group: GroupID
     let options: GroupDatabaseOptions
     var collection: CollectionState
     /// The other collections that it may read, by name; see ``JoinedCollections``.
@@ -76,7 +76,7 @@ struct Query: Sendable {
         var made = QueryContext(
             nowMilliseconds: Int64(clamping: context.nowMilliseconds),
             variables: variables.map { $0.map { ($0.name.string, $0.value) } } ?? [],
-            randomSeed: context.nowMilliseconds &* 0x9E37_79B9_7F4A_7C15 ^ UInt64(group))
+            randomSeed: context.nowMilliseconds &* 0x9E37_79B9_7F4A_7C15 ^ UInt64(group.rawValue))
         // As MongoDB's `allowDiskUseByDefault`.
         if request.body["allowDiskUse"]?.isTruthy ?? true { made.spill = options.spill }
         made.indexKeys = collection.indexKeys

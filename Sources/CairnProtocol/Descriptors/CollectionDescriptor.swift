@@ -3,16 +3,15 @@ import CairnBSON
 /// A range of a collection's slots and the group that owns it.
 public struct Chunk: Hashable, Sendable {
     public var slots: SlotRange
-    /// The owner's group number.
-    public var group: UInt32
+    public var group: GroupID
 
-    public init(_ slots: SlotRange, group: UInt32) {
+    public init(_ slots: SlotRange, group: GroupID) {
         self.slots = slots
         self.group = group
     }
 
     /// The owner that no group is: while a collection is between two placements nobody may read or write it.
-    package static let nobody = UInt32.max
+    package static let nobody = GroupID(.max)
 }
 
 /// Everything the cluster knows about one collection, at one epoch.
@@ -84,12 +83,12 @@ public struct CollectionDescriptor: Hashable, Sendable {
     public var namespace: String { "\(database).\(name)" }
 
     /// The slots that `group` owns.
-    public func slots(ownedBy group: UInt32) -> SlotSet {
+    public func slots(ownedBy group: GroupID) -> SlotSet {
         SlotSet(chunks.lazy.filter { $0.group == group }.map(\.slots))
     }
 
     /// The group that owns `slot`, by binary search.
-    public func group(owning slot: UInt16) -> UInt32? {
+    public func group(owning slot: UInt16) -> GroupID? {
         var low = 0
         var high = chunks.count
         while low < high {
@@ -101,7 +100,7 @@ public struct CollectionDescriptor: Hashable, Sendable {
     }
 
     /// The groups that own any slot, in order and without repetition.
-    public var groups: [UInt32] {
+    public var groups: [GroupID] {
         Set(chunks.lazy.filter { $0.slots.count > 0 }.map(\.group)).sorted()
     }
 
@@ -137,7 +136,7 @@ public struct CollectionDescriptor: Hashable, Sendable {
             var builder = DocumentBuilder()
             builder.append("from", .int32(Int32(chunk.slots.lower)))
             builder.append("to", .int32(Int32(chunk.slots.upper)))
-            builder.append("group", .int64(Int64(chunk.group)))
+            builder.append("group", .int64(Int64(chunk.group.rawValue)))
             return .document(builder.finish())
         }
         builder.append("chunks", .array(BSONArray(chunkValues)))
@@ -193,7 +192,7 @@ public struct CollectionDescriptor: Hashable, Sendable {
                 let to = chunk["to"]?.int64Exactly, from == Int64(expected), from <= to, to <= Int64(HashSlot.count),
                 let group = chunk["group"]?.int64Exactly.flatMap(UInt32.init(exactly:))
             else { throw missing("chunks") }
-            self.chunks.append(Chunk(SlotRange(Int(from), Int(to)), group: group))
+            self.chunks.append(Chunk(SlotRange(Int(from), Int(to)), group: GroupID(group)))
             expected = Int(to)
         }
         guard expected == HashSlot.count else { throw missing("chunks (not every slot has an owner)") }

@@ -23,7 +23,7 @@ public struct GroupReply: Sendable {
 /// Why a group did not do what was asked. Nothing was changed, except where ``unavailable(_:)`` leaves it open.
 public enum GroupFailure: Error, Sendable {
     /// Another replica leads; its node, when known.
-    case notLeader(hint: UInt64?)
+    case notLeader(hint: NodeID?)
     /// The group's descriptor is newer than the sender's, or the group does not own what the request is about: refresh
     /// the map and repeat. `current` is the group's epoch.
     case staleEpoch(current: UInt64)
@@ -80,7 +80,7 @@ public enum GroupAnswer: Sendable {
             case .notLeader(let hint):
                 writer.append(1 as UInt8)
                 writer.append(hint == nil ? 0 : 1 as UInt8)
-                writer.append(hint ?? 0)
+                writer.append(hint?.rawValue ?? 0)
             case .staleEpoch(let current):
                 writer.append(2 as UInt8)
                 writer.append(current)
@@ -121,7 +121,7 @@ public enum GroupAnswer: Sendable {
         case 1:
             let known = try reader.integer(UInt8.self)
             let node = try reader.integer(UInt64.self)
-            self = .failure(.notLeader(hint: known == 1 ? node : nil))
+            self = .failure(.notLeader(hint: known == 1 ? NodeID(node) : nil))
         case 2:
             self = .failure(.staleEpoch(current: try reader.integer(UInt64.self)))
         case 3:

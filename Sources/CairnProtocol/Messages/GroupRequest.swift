@@ -53,7 +53,7 @@ public struct GroupRequest: Sendable {
     public var token: UInt64?
     /// The groups that a `find` or `aggregate` is about, when one node is to read its replicas of them together (`JointRead`); empty
     /// for the one that is asked.
-    public var groups: [UInt32]
+    public var groups: [GroupID]
     /// How long the sender still waits; 0 means without a limit.
     public var budgetMilliseconds: UInt32
     /// The command's arguments; each ``GroupOperation`` says which.
@@ -71,7 +71,7 @@ public struct GroupRequest: Sendable {
     public init(
         _ operation: GroupOperation, collection: CollectionID, epoch: UInt64 = 0, session: SessionStamp? = nil,
         statementIDs: [Int32] = [], attempt: UInt64? = nil, readVersion: Version? = nil, token: UInt64? = nil,
-        groups: [UInt32] = [], budgetMilliseconds: UInt32 = 0,
+        groups: [GroupID] = [], budgetMilliseconds: UInt32 = 0,
         body: Document = Document(), documents: [Document] = []
     ) {
         self.operation = operation
@@ -145,7 +145,7 @@ public struct GroupRequest: Sendable {
         if let token { writer.append(token) }
         if !groups.isEmpty {
             writer.append(UInt32(groups.count))
-            for group in groups { writer.append(group) }
+            for group in groups { writer.append(group.rawValue) }
         }
         writer.append(body.bytes)
         writer.append(UInt32(documents.count))
@@ -192,10 +192,10 @@ public struct GroupRequest: Sendable {
         if flags & Self.hasReadVersion != 0 { readVersion = Version(rawValue: try reader.integer(UInt64.self)) }
         let attempt = flags & Self.hasAttempt != 0 ? try reader.integer(UInt64.self) : nil
         let token = flags & Self.hasToken != 0 ? try reader.integer(UInt64.self) : nil
-        var groups: [UInt32] = []
+        var groups: [GroupID] = []
         if flags & Self.hasGroups != 0 {
             let count = try reader.count(ofAtLeast: 4)
-            for _ in 0..<count { groups.append(try reader.integer(UInt32.self)) }
+            for _ in 0..<count { groups.append(GroupID(try reader.integer(UInt32.self))) }
         }
         let body = try reader.document(validating: validating)
         let documents = try reader.documents(validating: validating)

@@ -52,7 +52,7 @@ public final class JointReader {
         init(_ reads: [Waiting], deadline: UInt64) {
             self.reads = reads
             self.deadline = deadline
-            groups = Set(reads.flatMap(\.request.groups)).sorted().map { GroupID(rawValue: $0) }
+            groups = Set(reads.flatMap(\.request.groups)).sorted()
         }
     }
 

@@ -210,7 +210,7 @@ private final class Attempt {
             router.leaders.note(leader: node, of: question.group)
             finish(result)
         case .failure(.notLeader(let hint)):
-            notLeader(node, hint: hint.map { NodeID(rawValue: $0) })
+            notLeader(node, hint: hint)
         case .failure(.unavailable):
             // The request may have been carried out. A cursor moves with each getMore, so that one cannot be repeated.
             guard question.request.isRepeatable else { return finish(result) }

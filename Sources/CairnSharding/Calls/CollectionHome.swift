@@ -10,7 +10,7 @@ extension Router {
     /// - Returns: nil for a collection that the router has not met, and for one that is spread over groups.
     package func home(of namespace: Namespace) -> CollectionHome? {
         guard let descriptor = shardMap[namespace], descriptor.chunks.count == 1 else { return nil }
-        let group = GroupID(descriptor.chunks[0].group)
+        let group = descriptor.chunks[0].group
         guard let leader = leaders.node(leading: group) else { return nil }
         return CollectionHome(collection: descriptor.id, epoch: descriptor.epoch, group: group, leader: leader)
     }

@@ -4,7 +4,7 @@ import CairnQuery
 /// Which groups can hold documents that match a filter.
 enum Targeting {
     /// The group that owns a document, by its shard key.
-    static func group(of id: Value, in descriptor: CollectionDescriptor) -> UInt32 {
+    static func group(of id: Value, in descriptor: CollectionDescriptor) -> GroupID {
         if descriptor.chunks.count == 1 { return descriptor.chunks[0].group }
         // Chunks cover every slot, an invariant of descriptors.
         return descriptor.group(owning: HashSlot.slot(of: id))!
@@ -42,7 +42,7 @@ enum Targeting {
         guard let ids = parsed.idIn else { return Targets(all) }
         // None at all matches nothing, which any one group can say.
         if ids.isEmpty { return Targets([all[0]]) }
-        var shares: [UInt32: [Value]] = [:]
+        var shares: [GroupID: [Value]] = [:]
         for id in ids {
             try WorkMeter.count(4)
             shares[group(of: id, in: descriptor), default: []].append(id)
@@ -100,12 +100,12 @@ enum Targeting {
 /// The groups that can hold documents which match a filter.
 struct Targets: Sendable {
     /// In ascending order.
-    let groups: [UInt32]
+    let groups: [GroupID]
     /// For each group the filter with those `_id`s only that it can hold; empty when all are told the same. So a list of many is
     /// read once by the router and once by the groups together, and not by each of them.
     private let filters: [Document]
 
-    init(_ groups: [UInt32], filters: [Document] = []) {
+    init(_ groups: [GroupID], filters: [Document] = []) {
         self.groups = groups
         self.filters = filters
     }

@@ -46,7 +46,7 @@ extension Router {
     func chunks(
         for placement: CollectionDescriptor.Placement, of id: CollectionID, _ database: String, _ options: Document
     ) -> [Chunk] {
-        let groups = layout.dataGroups.map(\.rawValue)
+        let groups = layout.dataGroups
         let startsWhole = self.options.spreadAtBytes > 0
         if placement == .spread, !startsWhole || options["placement"] == "spread" { return spreadChunks }
         guard startsWhole || options["placement"] == "single" else {
@@ -57,7 +57,7 @@ extension Router {
     }
 
     /// The slots over all data groups.
-    var spreadChunks: [Chunk] { ShardMap.spread(over: layout.dataGroups.map(\.rawValue)) }
+    var spreadChunks: [Chunk] { ShardMap.spread(over: layout.dataGroups) }
 
     /// Changes a collection's descriptor and tells its groups.
     ///
@@ -90,12 +90,12 @@ extension Router {
     ///
     /// - Parameter yields: whether it fails, with code 117, while an update or deletion of many documents is under way.
     func install(
-        _ descriptor: CollectionDescriptor, on groups: [UInt32]? = nil, yields: Bool = false, deadline: UInt64
+        _ descriptor: CollectionDescriptor, on groups: [GroupID]? = nil, yields: Bool = false, deadline: UInt64
     ) async throws(QueryError) {
         let body = yields ? descriptor.document.appending("yields", true) : descriptor.document
         let questions = (groups ?? descriptor.groups).map { group in
             Question(
-                GroupID(group),
+                group,
                 GroupRequest(
                     .installDescriptor, collection: descriptor.id, epoch: descriptor.epoch, body: body),
                 descriptor)

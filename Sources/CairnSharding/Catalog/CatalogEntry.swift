@@ -95,17 +95,17 @@ enum CatalogCollections {
     static let collections = CollectionDescriptor(
         id: .catalog, uuid: [UInt8](repeating: 0, count: 15) + [1], database: "config", name: "collections",
         indexes: [IndexDescriptor(id: IndexID(1), name: "ns_1", key: ["ns": 1], isUnique: true)],
-        placement: .single, chunks: ShardMap.whole(in: 0))
+        placement: .single, chunks: ShardMap.whole(in: .meta))
 
     /// `{_id: "collection", last: int64}`: the last number given to a collection.
     static let counters = CollectionDescriptor(
         id: CollectionID(2), uuid: [UInt8](repeating: 0, count: 15) + [2], database: "config", name: "counters",
-        placement: .single, chunks: ShardMap.whole(in: 0))
+        placement: .single, chunks: ShardMap.whole(in: .meta))
 
     /// One document, the ``ClusterLayout``; none as long as it is what the configuration says.
     static let layout = CollectionDescriptor(
         id: CollectionID(3), uuid: [UInt8](repeating: 0, count: 15) + [3], database: "config", name: "layout",
-        placement: .single, chunks: ShardMap.whole(in: 0))
+        placement: .single, chunks: ShardMap.whole(in: .meta))
 
     static func descriptor(of namespace: Namespace) -> CollectionDescriptor? {
         guard namespace.database == "config" else { return nil }

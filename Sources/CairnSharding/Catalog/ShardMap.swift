@@ -16,7 +16,7 @@ struct ShardMap {
     }
 
     /// Cuts the slots into one chunk a group, as even as the numbers allow.
-    static func spread(over groups: [UInt32]) -> [Chunk] {
+    static func spread(over groups: [GroupID]) -> [Chunk] {
         precondition(!groups.isEmpty)
         return groups.enumerated().map { index, group in
             let lower = HashSlot.count * index / groups.count
@@ -25,7 +25,7 @@ struct ShardMap {
         }
     }
 
-    static func whole(in group: UInt32) -> [Chunk] {
+    static func whole(in group: GroupID) -> [Chunk] {
         [Chunk(.all, group: group)]
     }
 }

@@ -107,16 +107,16 @@ extension Router {
 
     /// Asks one group, whose answer is the command's first batch.
     func startRead(
-        _ command: ClientCommand, _ request: GroupRequest, of group: UInt32, _ descriptor: CollectionDescriptor,
+        _ command: ClientCommand, _ request: GroupRequest, of group: GroupID, _ descriptor: CollectionDescriptor,
         _ namespace: Namespace, _ cancellation: Cancellation?, _ completion: @escaping (SingleOutcome) -> Void
     ) {
         let deadline = command.deadline ?? .max
-        let giveUp = startNoting(Question(GroupID(group), request, descriptor), deadline: deadline) {
+        let giveUp = startNoting(Question(group, request, descriptor), deadline: deadline) {
             [self] result, node in
             cancellation?.action = nil
             do throws(CommandFailure) {
                 let reply = try result.reply()
-                giveFirstBatch(reply, to: command, request, of: GroupID(group), at: node, namespace, completion)
+                giveFirstBatch(reply, to: command, request, of: group, at: node, namespace, completion)
             } catch {
                 switch error {
                 case .stale:
@@ -173,7 +173,7 @@ extension Router {
     /// The group that has all of the documents, and what it is asked; nil when there are several, or a closer look is needed.
     private func question(
         ofFind command: ClientCommand, _ arguments: SingleArguments, in descriptor: CollectionDescriptor
-    ) -> (group: UInt32, body: Document)? {
+    ) -> (group: GroupID, body: Document)? {
         let filter = arguments.filter ?? Document()
         if !arguments.hasOrder, let id = Targeting.plainID(in: filter, of: descriptor) {
             var body = DocumentBuilder(capacity: filter.byteCount + (arguments.projection?.byteCount ?? 0) + 40)
@@ -232,7 +232,7 @@ extension Router {
         request.session = stamp
         request.statementIDs = [0]
         // Chunks cover every slot, an invariant of descriptors.
-        let group = GroupID(Targeting.group(of: id, in: descriptor))
+        let group = Targeting.group(of: id, in: descriptor)
         start(Question(group, request, descriptor), deadline: deadline) { [self] result in
             let outcome: SingleOutcome
             do throws(CommandFailure) {

@@ -82,7 +82,7 @@ extension Router {
     /// The one group that can hold the document which a filter names by its `_id`, if it does.
     func group(
         for filter: Document, in descriptor: CollectionDescriptor, _ collation: Collation?, deadline: UInt64
-    ) async throws(QueryError) -> UInt32? {
+    ) async throws(QueryError) -> GroupID? {
         let id: Value?
         if filter.byteCount <= options.argumentBytesAtOnce {
             id = try Targeting.id(in: filter, collation)

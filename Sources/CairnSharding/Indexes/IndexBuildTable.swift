@@ -10,8 +10,8 @@ public struct IndexBuildTable {
         /// Documents that were looked at.
         public fileprivate(set) var done: Int64 = 0
         /// Slots that are done, by the group that owns them.
-        fileprivate var slots: [UInt32: Int] = [:]
-        fileprivate let owned: [UInt32: Int]
+        fileprivate var slots: [GroupID: Int] = [:]
+        fileprivate let owned: [GroupID: Int]
 
         /// How many documents there will have been, as far as one can tell: they are spread over the slots by chance.
         public var total: Int64 {
@@ -34,14 +34,14 @@ public struct IndexBuildTable {
         _ index: IndexDescriptor, on namespace: Namespace, _ descriptor: CollectionDescriptor
     ) -> Int {
         last += 1
-        var owned: [UInt32: Int] = [:]
+        var owned: [GroupID: Int] = [:]
         for chunk in descriptor.chunks { owned[chunk.group, default: 0] += chunk.slots.count }
         builds[last] = Progress(namespace: namespace.description, index: index.name, owned: owned)
         return last
     }
 
     /// Takes note of what a group says of a step.
-    mutating func note(_ step: Document, of group: UInt32, _ build: Int) {
+    mutating func note(_ step: Document, of group: GroupID, _ build: Int) {
         guard var progress = builds[build] else { return }
         progress.done += step["scanned"]?.int64Exactly ?? 0
         progress.slots[group] = step.flag("done") == true ? progress.owned[group] : step["slots"]?.intExactly

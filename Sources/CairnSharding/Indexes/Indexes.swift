@@ -150,7 +150,7 @@ extension Router {
         let namespace = Namespace(trusted: descriptor.database, descriptor.name)
         let build = indexBuilds.begin(index, on: namespace, descriptor)
         defer { indexBuilds.end(build) }
-        var unfinished: [(group: UInt32, resume: Value?)] = descriptor.groups.map { ($0, nil) }
+        var unfinished: [(group: GroupID, resume: Value?)] = descriptor.groups.map { ($0, nil) }
         var epoch = descriptor.epoch
         var newest = descriptor
         var retries = StaleRetries()
@@ -160,11 +160,11 @@ extension Router {
                 var body: Document = ["index": .int32(Int32(index.id.rawValue))]
                 if let resume { body.set("resume", resume) }
                 return Question(
-                    GroupID(group), GroupRequest(.buildIndex, collection: descriptor.id, epoch: epoch, body: body),
+                    group, GroupRequest(.buildIndex, collection: descriptor.id, epoch: epoch, body: body),
                     newest)
             }
             if Task.isCancelled { throw Router.interrupted }
-            var next: [(group: UInt32, resume: Value?)] = []
+            var next: [(group: GroupID, resume: Value?)] = []
             var isStale = false
             for ((group, resume), result) in zip(unfinished, await ask(questions, deadline: deadline)) {
                 do throws(CommandFailure) {

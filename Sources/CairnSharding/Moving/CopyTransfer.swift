@@ -40,7 +40,7 @@ final class CopyTransfer {
     private let router: Router
     private var source: CollectionDescriptor
     private let copy: CollectionDescriptor
-    private let groups: [UInt32]
+    private let groups: [GroupID]
     private let withDocuments: Bool
     private let limit: UInt64?
     /// What the copy has everything up to; nil before the first round.
@@ -132,7 +132,7 @@ final class CopyTransfer {
         groups.map { group in
             let body: Document = ["milliseconds": .int64(milliseconds)]
             return Question(
-                GroupID(group),
+                group,
                 GroupRequest(.quiesce, collection: source.id, epoch: source.epoch, body: body))
         }
     }
@@ -160,7 +160,7 @@ final class CopyTransfer {
     // MARK: - Pages
 
     private func carry(_ share: CopyShare, to version: Version?) async throws(QueryError) -> Int {
-        var unread: [(group: UInt32, resume: Value?)] = groups.map { ($0, nil) }
+        var unread: [(group: GroupID, resume: Value?)] = groups.map { ($0, nil) }
         var pages: [[Document]] = []
         var carried = 0
         while !unread.isEmpty || !pages.isEmpty {
@@ -175,7 +175,7 @@ final class CopyTransfer {
                 if let error = try router.firstWriteError(try reply(result).body) { throw error }
             }
             pages = []
-            var next: [(group: UInt32, resume: Value?)] = []
+            var next: [(group: GroupID, resume: Value?)] = []
             for ((group, _), result) in zip(unread, results) {
                 let page = try reply(result)
                 if share == .documents, reached == nil {
@@ -190,13 +190,13 @@ final class CopyTransfer {
         return carried
     }
 
-    private func question(_ share: CopyShare, to version: Version?, of group: UInt32, resume: Value?) -> Question {
+    private func question(_ share: CopyShare, to version: Version?, of group: GroupID, resume: Value?) -> Question {
         var body: Document = ["share": .text(share.rawValue)]
         if let reached { body.set("since", .int64(Int64(bitPattern: reached.rawValue))) }
         if let resume { body.set("resume", resume) }
         let request = GroupRequest(
             .changes, collection: source.id, epoch: source.epoch, readVersion: version, body: body)
-        return Question(GroupID(group), request, source)
+        return Question(group, request, source)
     }
 
     /// What the copy's groups are sent of a page.
@@ -206,13 +206,13 @@ final class CopyTransfer {
             let body: Document = ["share": .text(share.rawValue), "background": .bool(makesWay)]
             return copy.groups.map { group in
                 Question(
-                    GroupID(group),
+                    group,
                     GroupRequest(
                         .adopt, collection: copy.id, epoch: copy.epoch, session: share == .keys ? stamp : nil,
                         body: body, documents: page), copy)
             }
         }
-        var shares: [UInt32: [Document]] = [:]
+        var shares: [GroupID: [Document]] = [:]
         for document in page {
             shares[Targeting.group(of: document["_id"] ?? .null, in: copy), default: []].append(document)
         }
@@ -220,7 +220,7 @@ final class CopyTransfer {
             let request = GroupRequest(
                 .insert, collection: copy.id, epoch: copy.epoch, session: stamp,
                 body: ["bypassDocumentValidation": true, "background": .bool(makesWay)], documents: documents)
-            return Question(GroupID(group), request, copy)
+            return Question(group, request, copy)
         }
     }
 

@@ -174,7 +174,7 @@ extension Router {
 
     /// Has the whole pipeline run on a node that has replicas of all groups; nil when they have to be asked one by one.
     private func openJointly(
-        _ pipeline: Pipeline, _ arguments: AggregateArguments, on groups: [UInt32],
+        _ pipeline: Pipeline, _ arguments: AggregateArguments, on groups: [GroupID],
         of descriptor: CollectionDescriptor, named name: Namespace, _ namespace: Namespace, deadline: UInt64
     ) async throws(CommandFailure) -> RouterCursor? {
         var joined: [CollectionDescriptor] = []
@@ -200,7 +200,7 @@ extension Router {
     /// without the router: nothing has to travel then.
     ///
     /// - Returns: nil when it cannot, and when it needs none.
-    func joinedCollections(of pipeline: Pipeline, in groups: [UInt32], _ database: String) -> BSONArray? {
+    func joinedCollections(of pipeline: Pipeline, in groups: [GroupID], _ database: String) -> BSONArray? {
         guard groups.count == 1, pipeline.needsForeignDocuments,
             let joined = joinedDescriptors(of: pipeline, database), joined.allSatisfy({ $0.groups == groups })
         else { return nil }

@@ -57,7 +57,7 @@ extension Router {
             let targets = try await targets(for: filter, in: descriptor, collation, deadline: deadline)
             let questions = targets.groups.enumerated().map { place, group in
                 Question(
-                    GroupID(group),
+                    group,
                     GroupRequest(
                         operation, collection: descriptor.id, epoch: descriptor.epoch,
                         body: targets.body(body, at: place, filterNamed: "query")), descriptor)

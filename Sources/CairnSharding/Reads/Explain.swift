@@ -70,7 +70,7 @@ extension Router {
 
     private func explainAtOwners(
         _ namespace: Namespace, filter: Document, _ question: ExplainQuestion, deadline: UInt64
-    ) async throws(QueryError) -> (plans: [(group: UInt32, plan: Document)], split: Pipeline.Split?) {
+    ) async throws(QueryError) -> (plans: [(group: GroupID, plan: Document)], split: Pipeline.Split?) {
         let given = try question.arguments.givenCollation()
         var retries = StaleRetries()
         var isFresh = false
@@ -85,7 +85,7 @@ extension Router {
             if let joined { body.append("joined", .array(joined)) }
             let questions = groups.map { group in
                 Question(
-                    GroupID(group),
+                    group,
                     GroupRequest(.explain, collection: descriptor.id, epoch: descriptor.epoch, body: body), descriptor)
             }
             do throws(CommandFailure) {
@@ -102,7 +102,7 @@ extension Router {
 
     /// What the groups of a pipeline do, each under its name, and what becomes of that where they are put together.
     private static func explanation(
-        of split: Pipeline.Split, _ plans: [(group: UInt32, plan: Document)]
+        of split: Pipeline.Split, _ plans: [(group: GroupID, plan: Document)]
     ) -> Document {
         [
             "mergeType": "mongos",
@@ -110,12 +110,12 @@ extension Router {
                 "shardsPart": .array(BSONArray(split.shard.map { .document($0) })),
                 "mergerPart": .array(BSONArray(split.merge.map { .document($0) })),
             ],
-            "shards": .document(Document(plans.map { ("g\($0.group)", .document($0.plan)) })),
+            "shards": .document(Document(plans.map { ("\($0.group)", .document($0.plan)) })),
         ]
     }
 
     private static func explanation(
-        isSorted: Bool, _ namespace: Namespace, _ plans: [(group: UInt32, plan: Document)]
+        isSorted: Bool, _ namespace: Namespace, _ plans: [(group: GroupID, plan: Document)]
     ) throws(QueryError) -> Document {
         if plans.isEmpty {
             return [
@@ -126,7 +126,7 @@ extension Router {
             ]
         }
         if plans.count == 1 {
-            return plans[0].plan.appending("shard", .string(BSONString("g\(plans[0].group)")))
+            return plans[0].plan.appending("shard", .string(BSONString("\(plans[0].group)")))
         }
         let stage: Value = isSorted ? "SHARD_MERGE_SORT" : "SHARD_MERGE"
         var shards: [Value] = []
@@ -135,7 +135,7 @@ extension Router {
             ("nReturned", 0), ("executionTimeMillis", 0), ("totalKeysExamined", 0), ("totalDocsExamined", 0),
         ]
         for (group, plan) in plans {
-            let name: Value = .string(BSONString("g\(group)"))
+            let name: Value = .string(BSONString("\(group)"))
             if let planner = try plan.nested("queryPlanner") {
                 shards.append(.document(planner.prepending("shardName", name)))
             }

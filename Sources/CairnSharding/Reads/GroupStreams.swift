@@ -40,7 +40,7 @@ extension Router {
     ) async throws(CommandFailure) -> (streams: [CursorStream], isOneVersion: Bool) {
         let questions = targets.groups.indices.map { place in
             Question(
-                GroupID(targets.groups[place]),
+                targets.groups[place],
                 GroupRequest(
                     operation, collection: descriptor.id, epoch: descriptor.epoch, readVersion: versions[place],
                     body: targets.body(body, at: place)),
@@ -54,7 +54,7 @@ extension Router {
             guard case .success(let reply) = answer.result else { continue }
             streams.append(
                 CursorStream(
-                    group: GroupID(group), node: answer.node, cursor: reply.openCursor, buffer: reply.documents[...]))
+                    group: group, node: answer.node, cursor: reply.openCursor, buffer: reply.documents[...]))
             seen = max(seen, UInt64(bitPattern: reply.body["version"]?.int64Exactly ?? 0))
             settled = min(settled, UInt64(bitPattern: reply.body["settled"]?.int64Exactly ?? 0))
         }
@@ -74,9 +74,9 @@ extension Router {
     /// A group refuses a version that is far ahead of its clock, because it would have to follow. So after a node's clock was
     /// set forward, or while one is wrong, each group is read at its own newest version instead: what was acknowledged is
     /// seen all the same, only the moments may differ by as much as the promises took.
-    func promisedVersions(of groups: [UInt32], deadline: UInt64) async throws(CommandFailure) -> [Version] {
+    func promisedVersions(of groups: [GroupID], deadline: UInt64) async throws(CommandFailure) -> [Version] {
         let questions = groups.map { group in
-            Question(GroupID(group), GroupRequest(.promiseReadVersion, collection: .system))
+            Question(group, GroupRequest(.promiseReadVersion, collection: .system))
         }
         var own: [Version] = []
         for reply in try await ask(questions, deadline: deadline).replies() {

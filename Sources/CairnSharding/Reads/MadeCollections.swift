@@ -68,14 +68,14 @@ extension Router {
                 ]
             }
         case "databases":
-            var primaries: [String: UInt32] = [:]
+            var primaries: [String: GroupID] = [:]
             for entry in try await clientsEntries(deadline) {
-                let group = entry.descriptor.groups.first ?? 1
+                let group = entry.descriptor.groups.first ?? GroupID(1)
                 primaries[entry.descriptor.database] = min(primaries[entry.descriptor.database] ?? group, group)
             }
             return primaries.sorted { $0.key < $1.key }.map { name, group in
                 [
-                    "_id": .string(BSONString(name)), "primary": .string(BSONString("g\(group)")), "partitioned": true,
+                    "_id": .string(BSONString(name)), "primary": .string(BSONString("\(group)")), "partitioned": true,
                 ]
             }
         default: return nil
@@ -90,7 +90,7 @@ extension Router {
             return [
                 "_id": .text("\(descriptor.namespace)-\(chunk.slots.lower)"),
                 "uuid": .binary(Binary(descriptor.uuid, subtype: .uuid)), "min": ["_id": lower], "max": ["_id": upper],
-                "shard": .text("g\(chunk.group)"), "lastmod": .timestamp(Timestamp(rawValue: descriptor.epoch << 32)),
+                "shard": .text("\(chunk.group)"), "lastmod": .timestamp(Timestamp(rawValue: descriptor.epoch << 32)),
             ]
         }
     }

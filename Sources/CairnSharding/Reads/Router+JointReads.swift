@@ -13,7 +13,7 @@ extension Router {
     /// - Parameter body: of the request, as for one group that has everything; without a batch size.
     /// - Returns: the whole result; nil when the groups have to be asked one by one.
     func readJointly(
-        _ operation: GroupOperation, _ body: Document, on groups: [UInt32], of descriptor: CollectionDescriptor,
+        _ operation: GroupOperation, _ body: Document, on groups: [GroupID], of descriptor: CollectionDescriptor,
         deadline: UInt64
     ) async throws(CommandFailure) -> CursorStream? {
         guard let question = jointQuestion(operation, body, on: groups, of: descriptor) else { return nil }
@@ -24,7 +24,7 @@ extension Router {
 
     /// What one node is asked for the whole result; nil when the groups have to be asked one by one. The answer is for ``wholeReply(_:to:)``.
     func jointQuestion(
-        _ operation: GroupOperation, _ body: Document, on groups: [UInt32], of descriptor: CollectionDescriptor
+        _ operation: GroupOperation, _ body: Document, on groups: [GroupID], of descriptor: CollectionDescriptor
     ) -> Question? {
         guard options.readsJointly, groups.count > 1, body.byteCount <= options.argumentBytesAtOnce else { return nil }
         let request = GroupRequest(
@@ -34,7 +34,7 @@ extension Router {
             let node = jointReads.node(with: groups, in: layout, own: gateway.ownNode, random: random)
         else { return nil }
         // Any of them does: the node has the work done on the loop of the one that it is addressed to.
-        let group = GroupID(rawValue: groups[Int(makeToken() % UInt64(groups.count))])
+        let group = groups[Int(makeToken() % UInt64(groups.count))]
         return Question(group, request, at: node)
     }
 
@@ -61,7 +61,7 @@ struct JointReads {
     private var shapes = LongShapes()
     /// Until when nobody is asked, because somebody could not answer.
     private var pausedUntil: UInt64 = 0
-    private var choice: (layout: UInt64, groups: [UInt32], node: NodeID?)?
+    private var choice: (layout: UInt64, groups: [GroupID], node: NodeID?)?
 
     private static let pauseNanoseconds: UInt64 = 1_000_000_000
 
@@ -81,12 +81,12 @@ struct JointReads {
     /// A node that is to have replicas of all groups: the router's own, if it is one, else always the same, because questions that come
     /// together cost less.
     mutating func node(
-        with groups: [UInt32], in layout: ClusterLayout, own: NodeID?, random: () -> UInt64
+        with groups: [GroupID], in layout: ClusterLayout, own: NodeID?, random: () -> UInt64
     ) -> NodeID? {
         if let choice, choice.layout == layout.version, choice.groups == groups { return choice.node }
         var nodes = layout.nodes.filter { $0.state == .active }.map(\.id)
         for group in groups {
-            let voters = layout.group(GroupID(rawValue: group))?.voters ?? []
+            let voters = layout.group(group)?.voters ?? []
             nodes.removeAll { !voters.contains($0) }
         }
         let node =

@@ -99,7 +99,7 @@ extension Router {
         var questions: [Question] = []
         let request = GroupRequest(
             .statistics, collection: descriptor.id, epoch: descriptor.epoch, body: body.appending("ofReplica", true))
-        for group in descriptor.groups.map({ GroupID(rawValue: $0) }) {
+        for group in descriptor.groups {
             let leader = gateway.leader(of: group) ?? leaders.node(leading: group)
             for node in layout.group(group)?.voters ?? [] where node != leader {
                 questions.append(Question(group, request, at: node))
@@ -120,7 +120,7 @@ extension Router {
     ) async throws(QueryError) -> [(shard: Value, host: Value, body: Document)] {
         let questions = descriptor.groups.map { group in
             Question(
-                GroupID(group),
+                group,
                 GroupRequest(.statistics, collection: descriptor.id, epoch: descriptor.epoch, body: body), descriptor)
         }
         let answers = await askNoting(questions, deadline: deadline)
@@ -128,7 +128,7 @@ extension Router {
         do throws(CommandFailure) { replies = try answers.map(\.result).replies() } catch { throw error.queryError }
         return descriptor.groups.indices.map { place in
             return (
-                Self.shard(GroupID(rawValue: descriptor.groups[place])), host(answers[place].node), replies[place].body
+                Self.shard(descriptor.groups[place]), host(answers[place].node), replies[place].body
             )
         }
     }

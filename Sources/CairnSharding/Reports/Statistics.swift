@@ -9,7 +9,7 @@ struct CollectionStatistics {
     var storageSize: Int64 = 0
     var indexSize: Int64 = 0
     var indexSizes: [(name: String, size: Int64)]
-    var groups: [(group: UInt32, count: Int64, size: Int64)] = []
+    var groups: [(group: GroupID, count: Int64, size: Int64)] = []
     /// Of a capped collection; nil for any other.
     var capped: CappedLimits?
 
@@ -38,7 +38,7 @@ struct CollectionStatistics {
                 Document(
                     groups.map { part in
                         (
-                            "g\(part.group)",
+                            "\(part.group)",
                             .document(["count": Router.number(part.count), "size": Router.number(part.size / scale)])
                         )
                     })))
@@ -52,7 +52,7 @@ extension Router {
         return try Router.sum(of: parts, descriptor)
     }
 
-    private typealias Part = (group: UInt32, reply: GroupReply)
+    private typealias Part = (group: GroupID, reply: GroupReply)
 
     private func counted(
         _ namespace: Namespace, deadline: UInt64
@@ -116,7 +116,7 @@ extension Router {
         var documents: [Document] = []
         for statistics in found {
             var document: Document = ["ns": .text(namespace.description)]
-            if let group = statistics.groups.first.map({ GroupID($0.group) }) {
+            if let group = statistics.groups.first?.group {
                 document.append("shard", Router.shard(group))
                 document.append("host", host(gateway.leader(of: group) ?? leaders.node(leading: group)))
             }

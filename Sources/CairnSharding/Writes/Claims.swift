@@ -31,7 +31,7 @@ extension Router {
     func claim(
         _ stamp: SessionStamp, statementID: Int32, part: Int32 = 0, of descriptor: CollectionDescriptor,
         deadline: UInt64
-    ) async throws(CommandFailure) -> (claim: Claim, executed: (group: UInt32, result: Document)?) {
+    ) async throws(CommandFailure) -> (claim: Claim, executed: (group: GroupID, result: Document)?) {
         var claim = Claim(attempt: nextAttempt())
         let questions = executedQuestions(stamp, [statementID], claim.attempt, descriptor, part: part)
         let replies = try await ask(questions, deadline: deadline).replies()
@@ -85,7 +85,7 @@ extension Router {
         let body: Document = part == 0 ? Document() : ["part": .int32(part)]
         return descriptor.groups.map { group in
             Question(
-                GroupID(group),
+                group,
                 GroupRequest(
                     .checkExecuted, collection: descriptor.id, session: stamp, statementIDs: statementIDs,
                     attempt: attempt, body: body))

@@ -111,7 +111,7 @@ extension Router {
 
     /// Has one group carry the command out, with a filter of ours.
     private func carryOut(
-        _ command: Document, on group: UInt32, filter: Document, upsert: Bool, _ stamp: SessionStamp,
+        _ command: Document, on group: GroupID, filter: Document, upsert: Bool, _ stamp: SessionStamp,
         _ statementID: Int32, _ attempt: UInt64?, _ descriptor: CollectionDescriptor, deadline: UInt64
     ) async throws(CommandFailure) -> GroupReply {
         var body = command
@@ -120,12 +120,12 @@ extension Router {
         let request = GroupRequest(
             .findAndModify, collection: descriptor.id, epoch: descriptor.epoch, session: stamp,
             statementIDs: [statementID], attempt: attempt, body: body)
-        return try await ask(Question(GroupID(group), request, descriptor), deadline: deadline).reply()
+        return try await ask(Question(group, request, descriptor), deadline: deadline).reply()
     }
 
     private func oneGroup(
         for filter: Document, _ given: Document?, in descriptor: CollectionDescriptor, deadline: UInt64
-    ) async throws(CommandFailure) -> UInt32? {
+    ) async throws(CommandFailure) -> GroupID? {
         if descriptor.chunks.count == 1 { return descriptor.chunks[0].group }
         do throws(QueryError) {
             return try await group(
@@ -159,7 +159,7 @@ extension Router {
     private func firstMatch(
         _ filter: Document, sort: Document?, _ given: Document?, hint: Value?, _ variables: Document?,
         in descriptor: CollectionDescriptor, confirming confirmations: [Question], deadline: UInt64
-    ) async throws(CommandFailure) -> (group: UInt32, id: Value)? {
+    ) async throws(CommandFailure) -> (group: GroupID, id: Value)? {
         let targets: Targets
         let order: SortSpecification
         do throws(QueryError) {
@@ -180,12 +180,12 @@ extension Router {
         if let variables { body.set("let", .document(variables)) }
         let questions = targets.groups.enumerated().map { place, group in
             Question(
-                GroupID(group),
+                group,
                 GroupRequest(
                     .find, collection: descriptor.id, epoch: descriptor.epoch, body: targets.body(body, at: place)),
                 descriptor)
         }
-        var best: (group: UInt32, document: Document)?
+        var best: (group: GroupID, document: Document)?
         let replies = try await ask(questions + confirmations, deadline: deadline).replies()
         for (group, reply) in zip(targets.groups, replies) {
             guard let document = reply.documents.first else { continue }

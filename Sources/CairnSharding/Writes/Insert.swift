@@ -179,7 +179,7 @@ final class InsertWriter {
         }
     }
 
-    private func group(of index: Int) -> UInt32 {
+    private func group(of index: Int) -> GroupID {
         // Chunks cover every slot, an invariant of descriptors.
         descriptor.group(owning: batch.slots[index])!
     }
@@ -246,7 +246,7 @@ final class InsertWriter {
         // costs it a round trip of its own.
         var byHash: [UInt64: Int] = [:]
         byHash.reserveCapacity(batch.ids.count)
-        var perGroup: [UInt32: [Value]] = [:]
+        var perGroup: [GroupID: [Value]] = [:]
         var turnBegan = router.clock.nanoseconds
         for (index, id) in batch.ids.enumerated() {
             if index & 1023 == 1023 { try await router.makeWay(since: &turnBegan) }
@@ -268,7 +268,7 @@ final class InsertWriter {
             let questions = perGroup.sorted { $0.key < $1.key }.map { group, ids in
                 let filter: Document = ["_id": .document(["$in": .array(BSONArray(ids))])]
                 return Question(
-                    GroupID(group),
+                    group,
                     GroupRequest(
                         .find, collection: descriptor.id, epoch: descriptor.epoch,
                         body: [
@@ -315,7 +315,7 @@ final class InsertWriter {
         var pending = indexes
         var retries = StaleRetries()
         while !pending.isEmpty {
-            var perGroup: [UInt32: [Int]] = [:]
+            var perGroup: [GroupID: [Int]] = [:]
             var turnBegan = router.clock.nanoseconds
             for (count, index) in pending.enumerated() {
                 if count & 1023 == 1023 { try await router.makeWay(since: &turnBegan) }
@@ -378,7 +378,7 @@ final class InsertWriter {
         return part
     }
 
-    private func question(_ group: UInt32, _ indexes: ArraySlice<Int>, ordered: Bool) -> Question {
+    private func question(_ group: GroupID, _ indexes: ArraySlice<Int>, ordered: Bool) -> Question {
         var body: Document = ordered ? Document() : ["ordered": false]
         if batch.part > 0 { body.set("part", .int32(batch.part)) }
         options.set(in: &body)
@@ -386,7 +386,7 @@ final class InsertWriter {
             .insert, collection: descriptor.id, epoch: descriptor.epoch, session: stamp,
             statementIDs: indexes.map { batch.statementIDs[$0] }, body: body,
             documents: indexes.map { batch.documents[$0] })
-        return Question(GroupID(group), request, descriptor)
+        return Question(group, request, descriptor)
     }
 
     /// - Returns: whether a document was refused.

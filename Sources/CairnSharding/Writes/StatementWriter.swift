@@ -127,7 +127,7 @@ final class StatementWriter {
     }
 
     /// The one group that can carry the statement out by itself, if there is one.
-    private func group(of statement: WriteStatement) async throws(QueryError) -> UInt32? {
+    private func group(of statement: WriteStatement) async throws(QueryError) -> GroupID? {
         guard let descriptor else { return nil }
         if descriptor.chunks.count == 1 { return descriptor.chunks[0].group }
         return try await router.group(
@@ -155,7 +155,7 @@ final class StatementWriter {
         var pending = statements
         var retries = StaleRetries()
         while !pending.isEmpty, let sent = descriptor {
-            var perGroup: [UInt32: [WriteStatement]] = [:]
+            var perGroup: [GroupID: [WriteStatement]] = [:]
             for (count, statement) in pending.enumerated() {
                 if count & 255 == 255 { try await router.makeWay(since: &turnBegan) }
                 guard let group = try await group(of: statement) else {
@@ -222,7 +222,7 @@ final class StatementWriter {
 
     /// - Parameter statements: of one part, whose documents these are in the form for the group.
     private func question(
-        _ group: UInt32, _ documents: [Document], of statements: [WriteStatement], _ attempt: UInt64? = nil,
+        _ group: GroupID, _ documents: [Document], of statements: [WriteStatement], _ attempt: UInt64? = nil,
         ordered: Bool
     ) -> Question {
         var body: Document = ordered ? Document() : ["ordered": false]
@@ -233,7 +233,7 @@ final class StatementWriter {
             operation, collection: descriptor!.id, epoch: descriptor!.epoch, session: stamp,
             statementIDs: statements.map(\.id),
             attempt: attempt, body: body, documents: documents)
-        return Question(GroupID(group), request, descriptor)
+        return Question(group, request, descriptor)
     }
 
     /// Adds a group's answer to the outcome.
@@ -278,7 +278,7 @@ final class StatementWriter {
     private func runEverywhere(_ statement: WriteStatement) async throws(QueryError) {
         var retries = StaleRetries()
         // Each group is asked until it has done its part under the newest epoch; one that has is not asked again.
-        var done: Set<UInt32> = []
+        var done: Set<GroupID> = []
         var matched: Int64 = 0
         if let descriptor, router.hasFormerWrites(descriptor) {
             // Each group has all that was done in those of the former collection, and would count it.
@@ -403,8 +403,8 @@ final class StatementWriter {
     /// The first document that matches: in the statement's order, else in that of `_id`, as far as each group goes by
     /// it.
     private func candidate(
-        for statement: WriteStatement, groups: [UInt32], confirming confirmations: [Question]
-    ) async throws(CommandFailure) -> (group: UInt32, id: Value)? {
+        for statement: WriteStatement, groups: [GroupID], confirming confirmations: [Question]
+    ) async throws(CommandFailure) -> (group: GroupID, id: Value)? {
         var body: Document = [
             "filter": .document(statement.filter), "limit": 1, "batchSize": 1, "singleBatch": true,
         ]
@@ -415,11 +415,11 @@ final class StatementWriter {
         if let variables { body.set("let", .document(variables)) }
         let questions = groups.map { group in
             Question(
-                GroupID(group),
+                group,
                 GroupRequest(.find, collection: descriptor!.id, epoch: descriptor!.epoch, body: body), descriptor)
         }
         let replies = try await router.ask(questions + confirmations, deadline: deadline).replies()
-        var best: (group: UInt32, document: Document)?
+        var best: (group: GroupID, document: Document)?
         for (group, reply) in zip(groups, replies) {
             guard let document = reply.documents.first else { continue }
             if let former = best, try !order.isBefore(document, former.document) { continue }

@@ -75,7 +75,7 @@ extension TestCluster {
         var hasCopy = false
         for number in 1...6 {
             for descriptor in group(number).replica.database.descriptors {
-                if descriptor.name == name, descriptor.groups.contains(UInt32(number)) { groups += 1 }
+                if descriptor.name == name, descriptor.groups.contains(GroupID(UInt32(number))) { groups += 1 }
                 if descriptor.name.hasPrefix("tmp.") { hasCopy = true }
             }
         }
