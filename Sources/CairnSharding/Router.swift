@@ -14,11 +14,9 @@ import CairnQuery
 public final class Router {
     public private(set) var layout: ClusterLayout
     public private(set) var options: RouterOptions
-    let gateway: any GroupGateway
+    let caller: GroupCaller
     let clock: any RouterClock
     let random: () -> UInt64
-    /// See ``nextAttempt()``.
-    var attemptFloor: UInt64 = 0
     /// Where pipelines meet and long arguments are read, so that no other command of the loop waits for them; nil: here.
     let workers: (any ReaderPool)?
     /// Where pipelines that meet here put what does not fit into memory; nil makes that an error.
@@ -27,9 +25,7 @@ public final class Router {
     /// What is known to the node that this router serves, if it serves one.
     public weak var reports: (any NodeReports)?
 
-    var leaders: LeaderHints
     var shardMap = ShardMap()
-    var sessions = SessionPool()
     var cursors = CursorTable()
     var settledScans = SettledScans()
     var jointReads = JointReads()
@@ -40,7 +36,6 @@ public final class Router {
     /// Collections that were being copied when this router looked; see ``isAbandoned(_:)``.
     var standing: [CollectionID: StandingCopy] = [:]
     private var objectIDs: ObjectIDGenerator
-    private var nextToken: UInt64
 
     /// - Parameter random: seeds ids of objects, cursors and sessions, which must differ between routers; unpredictable in
     ///   production, since whoever guesses a cursor's id could read it.
@@ -50,22 +45,19 @@ public final class Router {
         random: @escaping () -> UInt64
     ) {
         self.layout = layout
-        self.gateway = gateway
         self.clock = clock
         self.options = options
         self.random = random
         self.workers = workers
-        leaders = LeaderHints(layout: layout)
         objectIDs = ObjectIDGenerator(seed: random())
-        nextToken = random()
+        caller = GroupCaller(layout: layout, gateway: gateway, clock: clock, options: options, random: random)
     }
 
     /// Takes a newer layout; an older one is passed over.
     public func adopt(_ layout: ClusterLayout) {
         guard layout.version > self.layout.version else { return }
         self.layout = layout
-        leaders.adopt(layout)
-        gateway.adopt(layout)
+        caller.adopt(layout)
     }
 
     /// Changes after how long a cursor that nobody asks for is closed.
@@ -166,12 +158,6 @@ public final class Router {
         }
     }
 
-    /// A number that no other read has, of this router or of another.
-    func makeToken() -> UInt64 {
-        nextToken &+= 1
-        return nextToken
-    }
-
     func makeObjectID() -> ObjectID {
         objectIDs.next(seconds: UInt32(truncatingIfNeeded: clock.wallMilliseconds / 1000))
     }
@@ -242,4 +228,15 @@ extension Router {
         "dbstats": "dbStats", "datasize": "dataSize", "listdatabases": "listDatabases",
         "shardcollection": "shardCollection", "enablesharding": "enableSharding",
     ]
+}
+
+extension Router: GroupLeaders {
+    public var groupCount: Int { layout.groups.count }
+
+    public func ask(
+        leaderOf group: GroupID, _ request: GroupRequest, deadline: UInt64,
+        completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
+    ) {
+        caller.start(Question(group, request), deadline: deadline, completion: completion)
+    }
 }

@@ -46,7 +46,7 @@ extension Router {
             Question(group.id, GroupRequest(.members, collection: .system))
         }
         var found: [GroupID] = []
-        for (question, result) in zip(questions, await ask(questions, deadline: deadline)) {
+        for (question, result) in zip(questions, await caller.ask(questions, deadline: deadline)) {
             do throws(CommandFailure) {
                 let nodes = try result.reply().body["nodes"]?.asArray ?? []
                 if nodes.contains(where: { $0.int64Exactly == Int64(node.rawValue) }) { found.append(question.group) }
@@ -61,7 +61,7 @@ extension Router {
     public func appliedIndexes(of groups: [GroupID], deadline: UInt64) async -> [GroupID: UInt64] {
         let questions = groups.map { Question($0, GroupRequest(.members, collection: .system)) }
         var found: [GroupID: UInt64] = [:]
-        for case (let group, .success(let reply)) in zip(groups, await ask(questions, deadline: deadline)) {
+        for case (let group, .success(let reply)) in zip(groups, await caller.ask(questions, deadline: deadline)) {
             // Earlier builds do not say.
             found[group] = UInt64(clamping: reply.body["applied"]?.int64Exactly ?? 0)
         }

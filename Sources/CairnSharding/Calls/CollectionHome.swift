@@ -11,7 +11,7 @@ extension Router {
     package func home(of namespace: Namespace) -> CollectionHome? {
         guard let descriptor = shardMap[namespace], descriptor.chunks.count == 1 else { return nil }
         let group = descriptor.chunks[0].group
-        guard let leader = leaders.node(leading: group) else { return nil }
+        guard let leader = caller.leader(of: group) else { return nil }
         return CollectionHome(collection: descriptor.id, epoch: descriptor.epoch, group: group, leader: leader)
     }
 }

@@ -13,10 +13,10 @@ extension Router {
     ) async throws(QueryError) -> GroupReply {
         var request = GroupRequest(
             operation, collection: descriptor.id, epoch: descriptor.epoch, body: body, documents: documents)
-        let stamp = operation.isWrite ? takeSession() : nil
-        defer { if let stamp { giveBack(stamp) } }
+        let stamp = operation.isWrite ? caller.takeSession() : nil
+        defer { if let stamp { caller.giveBack(stamp) } }
         request.session = stamp
-        let result = await ask(Question(.meta, request, descriptor), deadline: deadline)
+        let result = await caller.ask(Question(.meta, request, descriptor), deadline: deadline)
         do throws(CommandFailure) {
             return try result.reply()
         } catch {
@@ -145,16 +145,5 @@ extension Router {
         return QueryError(
             code, try error.string("errmsg") ?? "the write failed",
             details: details.isEmpty ? nil : details.finish())
-    }
-}
-
-extension Router {
-    /// A stamp for a write whose client gave none; every one taken is given back.
-    func takeSession() -> SessionStamp {
-        sessions.take(random: random)
-    }
-
-    func giveBack(_ stamp: SessionStamp) {
-        sessions.giveBack(stamp)
     }
 }

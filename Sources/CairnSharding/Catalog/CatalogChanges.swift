@@ -101,7 +101,7 @@ extension Router {
                 descriptor)
         }
         do throws(CommandFailure) {
-            _ = try await ask(questions, deadline: deadline).replies()
+            _ = try await caller.ask(questions, deadline: deadline).replies()
         } catch {
             switch error {
             case .error(let error): throw error
@@ -160,7 +160,7 @@ extension Router {
         let questions = layout.dataGroups.flatMap { group in
             collections.map { Question(group, GroupRequest(.dropCollection, collection: $0.id, epoch: $0.epoch)) }
         }
-        for result in await ask(questions, deadline: deadline) {
+        for result in await caller.ask(questions, deadline: deadline) {
             switch result {
             case .success, .failure(.droppedCollection): continue
             case .failure(let failure):

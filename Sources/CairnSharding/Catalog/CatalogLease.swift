@@ -39,7 +39,7 @@ final class CatalogLease {
             ["q": .document(Router.filter(for: entry.descriptor, entry.state)), "u": .document(change)]
         }
         let catalog = CatalogCollections.collections
-        router.tell(
+        router.caller.tell(
             Question(
                 .meta, GroupRequest(.update, collection: catalog.id, epoch: catalog.epoch, documents: statements),
                 catalog))

@@ -111,7 +111,7 @@ extension Router {
         _ namespace: Namespace, _ cancellation: Cancellation?, _ completion: @escaping (SingleOutcome) -> Void
     ) {
         let deadline = command.deadline ?? .max
-        let giveUp = startNoting(Question(group, request, descriptor), deadline: deadline) {
+        let giveUp = caller.startNoting(Question(group, request, descriptor), deadline: deadline) {
             [self] result, node in
             cancellation?.action = nil
             do throws(CommandFailure) {
@@ -148,7 +148,7 @@ extension Router {
         let body = whole.groupBody(isMerged: false, withoutProjection: false)
         guard let question = jointQuestion(.find, body, on: descriptor.groups, of: descriptor) else { return false }
         let deadline = command.deadline ?? .max
-        let giveUp = startNoting(question, deadline: jointDeadline(deadline)) { [self] result, _ in
+        let giveUp = caller.startNoting(question, deadline: jointDeadline(deadline)) { [self] result, _ in
             cancellation?.action = nil
             do throws(CommandFailure) {
                 if let reply = try wholeReply(result, to: question) {
@@ -226,14 +226,14 @@ extension Router {
         _ completion: @escaping (SingleOutcome) -> Void,
         reply: @escaping (GroupReply) throws(CommandFailure) -> Document
     ) {
-        let stamp = command.session ?? command.routersStamp ?? takeSession()
+        let stamp = command.session ?? command.routersStamp ?? caller.takeSession()
         let deadline = command.deadline ?? clock.nanoseconds + options.commandNanoseconds
         var request = request
         request.session = stamp
         request.statementIDs = [0]
         // Chunks cover every slot, an invariant of descriptors.
         let group = Targeting.group(of: id, in: descriptor)
-        start(Question(group, request, descriptor), deadline: deadline) { [self] result in
+        caller.start(Question(group, request, descriptor), deadline: deadline) { [self] result in
             let outcome: SingleOutcome
             do throws(CommandFailure) {
                 outcome = .reply(try reply(result.reply()))
@@ -249,7 +249,7 @@ extension Router {
                     outcome = .reply(Router.errorReply(error, retryable: isRetryable))
                 }
             }
-            if command.session == nil { giveBack(stamp) }
+            if command.session == nil { caller.giveBack(stamp) }
             completion(outcome)
         }
     }

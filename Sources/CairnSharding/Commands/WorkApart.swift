@@ -94,3 +94,20 @@ extension Router {
         return id.map { Targeting.group(of: $0, in: descriptor) }
     }
 }
+
+extension Router {
+    static let interrupted = QueryError(.interrupted, "operation was interrupted")
+
+    /// Lets others have the loop when this command has had it for long: sockets and timers too, which a task that only
+    /// yields would keep waiting.
+    ///
+    /// - Throws: when the command is cancelled.
+    func makeWay(since begin: inout UInt64) async throws(QueryError) {
+        if Task.isCancelled { throw Router.interrupted }
+        let now = clock.nanoseconds
+        guard now &- begin > options.turnNanoseconds else { return }
+        await withCheckedContinuation { continuation in clock.afterOthers { continuation.resume() } }
+        begin = clock.nanoseconds
+        if Task.isCancelled { throw Router.interrupted }
+    }
+}

@@ -336,7 +336,7 @@ final class RouterCursor {
                     body: ["cursor": .int64(streams[index].cursor), "batchSize": .int32(Int32(size))]),
                 at: streams[index].node)
         }
-        for (index, result) in zip(indexes, await router.ask(questions, deadline: deadline)) {
+        for (index, result) in zip(indexes, await router.caller.ask(questions, deadline: deadline)) {
             switch result {
             case .success(let reply):
                 streams[index].cursor = reply.openCursor
@@ -518,11 +518,7 @@ extension Router {
         for stream in cursor.openStreams { close(stream) }
     }
 
-    func close(_ stream: CursorStream) {
-        let request = GroupRequest(
-            .killCursors, collection: .system, body: ["cursors": .array([.int64(stream.cursor)])])
-        tell(Question(stream.group, request, at: stream.node))
-    }
+    func close(_ stream: CursorStream) { caller.close(cursor: stream.cursor, of: stream.group, at: stream.node) }
 
     /// A cursor over documents that are here already.
     func cursor(

@@ -58,7 +58,7 @@ final class TailReading {
                 .find, collection: descriptor.id, epoch: descriptor.epoch, body: body(size, patience))
             do throws(CommandFailure) {
                 return try note(
-                    try await router.ask(Question(group, request, descriptor), deadline: deadline).reply())
+                    try await router.caller.ask(Question(group, request, descriptor), deadline: deadline).reply())
             } catch {
                 guard case .stale = error else { throw error.queryError }
                 try await retries.next(router, deadline: deadline)

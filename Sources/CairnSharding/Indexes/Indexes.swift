@@ -166,7 +166,7 @@ extension Router {
             if Task.isCancelled { throw Router.interrupted }
             var next: [(group: GroupID, resume: Value?)] = []
             var isStale = false
-            for ((group, resume), result) in zip(unfinished, await ask(questions, deadline: deadline)) {
+            for ((group, resume), result) in zip(unfinished, await caller.ask(questions, deadline: deadline)) {
                 do throws(CommandFailure) {
                     let reply = try result.reply()
                     indexBuilds.note(reply.body, of: group, build)

@@ -77,7 +77,7 @@ final class CopyTransfer {
         for build in builds { router.indexBuilds.end(build) }
         for (_, cursors) in kept { for cursor in cursors { router.close(cursor) } }
         kept = []
-        if quietSince != nil { for question in quietQuestions(milliseconds: 0) { router.tell(question) } }
+        if quietSince != nil { for question in quietQuestions(milliseconds: 0) { router.caller.tell(question) } }
     }
 
     private var deadline: UInt64 { limit ?? router.clock.nanoseconds + router.options.commandNanoseconds }
@@ -119,7 +119,7 @@ final class CopyTransfer {
         while true {
             let milliseconds = Int64(Self.quietNanosecondsMax / 1_000_000)
             var isQuiet = true
-            for result in await router.ask(quietQuestions(milliseconds: milliseconds), deadline: deadline) {
+            for result in await router.caller.ask(quietQuestions(milliseconds: milliseconds), deadline: deadline) {
                 if try reply(result).body.flag("quiet") != true { isQuiet = false }
             }
             if isQuiet || router.clock.nanoseconds >= end { return }
@@ -167,10 +167,10 @@ final class CopyTransfer {
             if Task.isCancelled { throw Router.interrupted }
             try await keepOn()
             let reads = unread.map { question(share, to: version, of: $0.group, resume: $0.resume) }
-            let stamps = pages.map { _ in router.takeSession() }
+            let stamps = pages.map { _ in router.caller.takeSession() }
             let writes = zip(pages, stamps).flatMap { self.writes(of: $0, share, $1) }
-            let results = await router.ask(reads + writes, deadline: deadline)
-            for stamp in stamps { router.giveBack(stamp) }
+            let results = await router.caller.ask(reads + writes, deadline: deadline)
+            for stamp in stamps { router.caller.giveBack(stamp) }
             for result in results[reads.count...] {
                 if let error = try router.firstWriteError(try reply(result).body) { throw error }
             }

@@ -63,7 +63,7 @@ extension Router {
                         body: targets.body(body, at: place, filterNamed: "query")), descriptor)
             }
             do throws(CommandFailure) {
-                return (try await ask(questions, deadline: deadline).replies(), collation)
+                return (try await caller.ask(questions, deadline: deadline).replies(), collation)
             } catch {
                 guard case .stale = error else { throw error.queryError }
                 try await retries.next(self, deadline: deadline)

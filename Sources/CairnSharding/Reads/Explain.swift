@@ -89,7 +89,7 @@ extension Router {
                     GroupRequest(.explain, collection: descriptor.id, epoch: descriptor.epoch, body: body), descriptor)
             }
             do throws(CommandFailure) {
-                let replies = try await ask(questions, deadline: deadline).replies()
+                let replies = try await caller.ask(questions, deadline: deadline).replies()
                 return (zip(groups, replies).map { ($0, $1.body) }, split)
             } catch {
                 guard case .stale = error else { throw error.queryError }

@@ -46,7 +46,7 @@ extension Router {
                     body: targets.body(body, at: place)),
                 descriptor)
         }
-        let answers = await askNoting(questions, deadline: deadline)
+        let answers = await caller.askNoting(questions, deadline: deadline)
         var streams: [CursorStream] = []
         var seen: UInt64 = 0
         var settled = UInt64.max
@@ -79,7 +79,7 @@ extension Router {
             Question(group, GroupRequest(.promiseReadVersion, collection: .system))
         }
         var own: [Version] = []
-        for reply in try await ask(questions, deadline: deadline).replies() {
+        for reply in try await caller.ask(questions, deadline: deadline).replies() {
             own.append(Version(rawValue: UInt64(bitPattern: try reply.body.countField("version"))))
         }
         guard let highest = own.max(), let lowest = own.min() else { return own }

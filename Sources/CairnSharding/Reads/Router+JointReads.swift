@@ -17,7 +17,7 @@ extension Router {
         deadline: UInt64
     ) async throws(CommandFailure) -> CursorStream? {
         guard let question = jointQuestion(operation, body, on: groups, of: descriptor) else { return nil }
-        let result = await ask(question, deadline: jointDeadline(deadline))
+        let result = await caller.ask(question, deadline: jointDeadline(deadline))
         guard let reply = try wholeReply(result, to: question), let node = question.node else { return nil }
         return CursorStream(group: question.group, node: node, cursor: 0, buffer: reply.documents[...])
     }
@@ -31,10 +31,10 @@ extension Router {
             operation, collection: descriptor.id, epoch: descriptor.epoch, groups: groups,
             body: body.appending("batchSize", .int64(Self.jointDocumentsMax)))
         guard jointReads.mayTry(request, now: clock.nanoseconds),
-            let node = jointReads.node(with: groups, in: layout, own: gateway.ownNode, random: random)
+            let node = jointReads.node(with: groups, in: layout, own: caller.ownNode, random: random)
         else { return nil }
         // Any of them does: the node has the work done on the loop of the one that it is addressed to.
-        let group = groups[Int(makeToken() % UInt64(groups.count))]
+        let group = groups[Int(caller.makeToken() % UInt64(groups.count))]
         return Question(group, request, at: node)
     }
 

@@ -100,14 +100,14 @@ extension Router {
         let request = GroupRequest(
             .statistics, collection: descriptor.id, epoch: descriptor.epoch, body: body.appending("ofReplica", true))
         for group in descriptor.groups {
-            let leader = gateway.leader(of: group) ?? leaders.node(leading: group)
+            let leader = caller.leader(of: group)
             for node in layout.group(group)?.voters ?? [] where node != leader {
                 questions.append(Question(group, request, at: node))
             }
         }
         let patience = min(deadline, clock.nanoseconds + 1_000_000_000)
         var found: [(shard: Value, host: Value, body: Document)] = []
-        for (question, answer) in zip(questions, await ask(questions, deadline: patience)) {
+        for (question, answer) in zip(questions, await caller.ask(questions, deadline: patience)) {
             guard case .success(let reply) = answer else { continue }
             found.append((Self.shard(question.group), host(question.node), reply.body))
         }
@@ -123,7 +123,7 @@ extension Router {
                 group,
                 GroupRequest(.statistics, collection: descriptor.id, epoch: descriptor.epoch, body: body), descriptor)
         }
-        let answers = await askNoting(questions, deadline: deadline)
+        let answers = await caller.askNoting(questions, deadline: deadline)
         let replies: [GroupReply]
         do throws(CommandFailure) { replies = try answers.map(\.result).replies() } catch { throw error.queryError }
         return descriptor.groups.indices.map { place in

@@ -118,7 +118,7 @@ extension Router {
             var document: Document = ["ns": .text(namespace.description)]
             if let group = statistics.groups.first?.group {
                 document.append("shard", Router.shard(group))
-                document.append("host", host(gateway.leader(of: group) ?? leaders.node(leading: group)))
+                document.append("host", host(caller.leader(of: group)))
             }
             document.append("localTime", .date(milliseconds: clock.wallMilliseconds))
             if let latency {

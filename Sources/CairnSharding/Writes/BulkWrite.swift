@@ -93,8 +93,8 @@ private final class BulkWriter {
     }
 
     private func insert(_ operations: [BulkOperation]) async throws(QueryError) {
-        let stamp = session ?? router.takeSession()
-        defer { if session == nil { router.giveBack(stamp) } }
+        let stamp = session ?? router.caller.takeSession()
+        defer { if session == nil { router.caller.giveBack(stamp) } }
         var batch = try await router.insertBatch(
             operations.map(\.statement), statementIDs: operations.map { request.statementIDs[$0.index] }, options)
         batch.part = request.part(of: operations[0])
@@ -107,8 +107,8 @@ private final class BulkWriter {
     }
 
     private func change(_ operations: [BulkOperation]) async throws(QueryError) {
-        let stamp = session ?? router.takeSession()
-        defer { if session == nil { router.giveBack(stamp) } }
+        let stamp = session ?? router.caller.takeSession()
+        defer { if session == nil { router.caller.giveBack(stamp) } }
         let kind = operations[0].kind
         let writer = StatementWriter(
             router: router, operation: kind == .update ? .update : .delete,

@@ -18,7 +18,7 @@ extension Router {
     ) async throws(QueryError) -> [Int32: Document] {
         do throws(CommandFailure) {
             let questions = executedQuestions(stamp, statementIDs, nil, descriptor, part: part)
-            return try Self.executed(in: try await ask(questions, deadline: deadline).replies())
+            return try Self.executed(in: try await caller.ask(questions, deadline: deadline).replies())
         } catch {
             throw error.queryError
         }
@@ -32,9 +32,9 @@ extension Router {
         _ stamp: SessionStamp, statementID: Int32, part: Int32 = 0, of descriptor: CollectionDescriptor,
         deadline: UInt64
     ) async throws(CommandFailure) -> (claim: Claim, executed: (group: GroupID, result: Document)?) {
-        var claim = Claim(attempt: nextAttempt())
+        var claim = Claim(attempt: caller.nextAttempt())
         let questions = executedQuestions(stamp, [statementID], claim.attempt, descriptor, part: part)
-        let replies = try await ask(questions, deadline: deadline).replies()
+        let replies = try await caller.ask(questions, deadline: deadline).replies()
         for (group, reply) in zip(descriptor.groups, replies) {
             if let result = try Self.executed(in: [reply])[statementID] { return (claim, (group, result)) }
         }
@@ -59,21 +59,11 @@ extension Router {
         return executed
     }
 
-    /// A number for a try of a numbered write, above those that this router has given out or was told of: a client's
-    /// next statement must not have to yield to the one before it. Chance tells it from the numbers of other routers.
-    private func nextAttempt() -> UInt64 {
-        let (next, isOver) = attemptFloor.addingReportingOverflow(Self.attemptStep)
-        if !isOver { attemptFloor = next }
-        return attemptFloor | random() % Self.attemptStep
-    }
-
-    private static let attemptStep: UInt64 = 1 << 24
-
     /// - Throws: `stale` when a group knows a claim with a higher number.
     private func checkClaims(in replies: [GroupReply]) throws(CommandFailure) {
         guard let higher = replies.compactMap({ $0.body["claimed"]?.int64Exactly.map(UInt64.init(bitPattern:)) }).max()
         else { return }
-        attemptFloor = max(attemptFloor, higher / Self.attemptStep * Self.attemptStep)
+        caller.outbid(higher)
         throw .stale
     }
 

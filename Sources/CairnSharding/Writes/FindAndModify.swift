@@ -33,8 +33,8 @@ extension Router {
                 "Cannot specify both new=true and remove=true; 'remove' always returns the deleted document")
         }
         let statementID = try command.body.integer("stmtId").flatMap(Int32.init(exactly:)) ?? 0
-        let stamp = command.session ?? takeSession()
-        defer { if command.session == nil { giveBack(stamp) } }
+        let stamp = command.session ?? caller.takeSession()
+        defer { if command.session == nil { caller.giveBack(stamp) } }
 
         var retries = StaleRetries()
         var races = 0
@@ -120,7 +120,7 @@ extension Router {
         let request = GroupRequest(
             .findAndModify, collection: descriptor.id, epoch: descriptor.epoch, session: stamp,
             statementIDs: [statementID], attempt: attempt, body: body)
-        return try await ask(Question(group, request, descriptor), deadline: deadline).reply()
+        return try await caller.ask(Question(group, request, descriptor), deadline: deadline).reply()
     }
 
     private func oneGroup(
@@ -186,7 +186,7 @@ extension Router {
                 descriptor)
         }
         var best: (group: GroupID, document: Document)?
-        let replies = try await ask(questions + confirmations, deadline: deadline).replies()
+        let replies = try await caller.ask(questions + confirmations, deadline: deadline).replies()
         for (group, reply) in zip(targets.groups, replies) {
             guard let document = reply.documents.first else { continue }
             if let former = best, try !order.isBefore(document, former.document) { continue }

@@ -29,8 +29,8 @@ extension Router {
             documents, statementIDs: try Router.statementIDs(of: command, count: documents.count), options)
         batch.refusals.merge(command.unreadable) { $1 }
 
-        let stamp = command.session ?? command.routersStamp ?? takeSession()
-        defer { if command.session == nil { giveBack(stamp) } }
+        let stamp = command.session ?? command.routersStamp ?? caller.takeSession()
+        defer { if command.session == nil { caller.giveBack(stamp) } }
         let writer = InsertWriter(
             router: self, namespace: namespace, batch: batch, stamp: stamp, isClients: command.session != nil,
             options: options, deadline: deadline)
@@ -188,7 +188,7 @@ final class InsertWriter {
     private func sendOne(ordered: Bool) async throws(QueryError) {
         var retries = StaleRetries()
         while true {
-            let result = await router.ask(question(group(of: 0), [0], ordered: ordered), deadline: deadline)
+            let result = await router.caller.ask(question(group(of: 0), [0], ordered: ordered), deadline: deadline)
             do throws(CommandFailure) {
                 _ = try note(try result.reply(), [0])
                 return
@@ -277,7 +277,7 @@ final class InsertWriter {
                         ]), descriptor)
             }
             do throws(CommandFailure) {
-                for reply in try await router.ask(questions, deadline: deadline).replies() {
+                for reply in try await router.caller.ask(questions, deadline: deadline).replies() {
                     for (count, document) in reply.documents.enumerated() {
                         if count & 1023 == 1023 { try? await router.makeWay(since: &turnBegan) }
                         guard let id = document["_id"] else { continue }
@@ -334,7 +334,7 @@ final class InsertWriter {
                     parts.append((queue, part))
                     questions.append(question(groups[queue], part, ordered: ordered))
                 }
-                let results = await router.ask(questions, deadline: deadline)
+                let results = await router.caller.ask(questions, deadline: deadline)
                 for (part, result) in zip(parts, results) {
                     if !errors.isEmpty { try await router.makeWay(since: &turnBegan) }
                     do throws(CommandFailure) {

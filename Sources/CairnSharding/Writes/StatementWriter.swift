@@ -180,7 +180,7 @@ final class StatementWriter {
                     parts.append((queue, part))
                     questions.append(question)
                 }
-                let results = await router.ask(questions, deadline: deadline)
+                let results = await router.caller.ask(questions, deadline: deadline)
                 for (part, result) in zip(parts, results) {
                     do throws(CommandFailure) {
                         try note(try result.reply(), part.statements)
@@ -301,7 +301,7 @@ final class StatementWriter {
             }
             var isStale = false
             var failure: QueryError?
-            for (group, result) in zip(groups, await router.ask(questions, deadline: deadline)) {
+            for (group, result) in zip(groups, await router.caller.ask(questions, deadline: deadline)) {
                 do throws(CommandFailure) {
                     let reply = try result.reply()
                     matched += try reply.body.countField("n")
@@ -365,7 +365,7 @@ final class StatementWriter {
                     narrowed = statement.document(filter: statement.filter, upsert: false)
                     narrowed.set(Router.recordField, id)
                 }
-                let reply = try await router.ask(
+                let reply = try await router.caller.ask(
                     question(group, [narrowed], of: [statement], claim?.attempt, ordered: true), deadline: deadline
                 ).reply()
                 let matched = try reply.body.countField("n")
@@ -418,7 +418,7 @@ final class StatementWriter {
                 group,
                 GroupRequest(.find, collection: descriptor!.id, epoch: descriptor!.epoch, body: body), descriptor)
         }
-        let replies = try await router.ask(questions + confirmations, deadline: deadline).replies()
+        let replies = try await router.caller.ask(questions + confirmations, deadline: deadline).replies()
         var best: (group: GroupID, document: Document)?
         for (group, reply) in zip(groups, replies) {
             guard let document = reply.documents.first else { continue }
@@ -447,7 +447,7 @@ final class StatementWriter {
                 let group = Targeting.group(of: id, in: descriptor)
                 var document = statement.document(filter: statement.filter.and(id: id), upsert: true)
                 if statement.isMulti { document.set("multi", .bool(false)) }
-                let result = await router.ask(
+                let result = await router.caller.ask(
                     question(group, [document], of: [statement], attempt, ordered: true), deadline: deadline)
                 do throws(CommandFailure) { return try note(try result.reply(), [statement]) } catch {
                     guard case .stale = error else { throw error.queryError }

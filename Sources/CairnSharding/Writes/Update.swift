@@ -9,8 +9,8 @@ extension Router {
             try Router.updateStatements(of: command)
         }
         let variables = try await variables(of: command)
-        let stamp = command.session ?? takeSession()
-        defer { if command.session == nil { giveBack(stamp) } }
+        let stamp = command.session ?? caller.takeSession()
+        defer { if command.session == nil { caller.giveBack(stamp) } }
         let writer = StatementWriter(
             router: self, operation: .update, namespace: namespace, stamp: stamp, isClients: command.session != nil,
             variables: variables, options: WriteOptions(command.body),

@@ -1,31 +1,76 @@
 import CairnBSON
 import CairnQuery
 
-/// What became of a request to one group, once every repetition that is safe has been tried.
-typealias GroupResult = Result<GroupReply, GroupFailure>
-
-/// One request to one group, repeated while that is safe and time is left.
-struct Question {
-    var group: GroupID
-    var request: GroupRequest
-    /// Sent to a group that lacks it or has an older one.
-    var descriptor: CollectionDescriptor?
-    /// The one replica to ask, leader or not: a cursor lives where it was opened.
-    var node: NodeID?
-    /// Whether it is to end when nobody waits for the answer, although it writes: one that changes many documents one after the other.
-    var endsWithCommand = false
+/// Gets a router's questions to the groups' leaders and their answers back.
+///
+/// It finds leaders, repeats what is safe to repeat, and gives up at the deadline, so no command has to. It also numbers
+/// writes and their tries, which is what makes a repetition safe.
+///
+/// - Note: not `Sendable`; it lives on its router's loop.
+final class GroupCaller {
+    fileprivate let gateway: any GroupGateway
+    fileprivate let clock: any RouterClock
+    fileprivate let options: RouterOptions
+    fileprivate let random: () -> UInt64
+    fileprivate var leaders: LeaderHints
+    private var sessions = SessionPool()
+    /// The numbers of tries to come are above this one.
+    private var attemptFloor: UInt64 = 0
+    private var lastToken: UInt64
 
     init(
-        _ group: GroupID, _ request: GroupRequest, _ descriptor: CollectionDescriptor? = nil, at node: NodeID? = nil
+        layout: ClusterLayout, gateway: any GroupGateway, clock: any RouterClock, options: RouterOptions,
+        random: @escaping () -> UInt64
     ) {
-        self.group = group
-        self.request = request
-        self.descriptor = descriptor
-        self.node = node
+        self.gateway = gateway
+        self.clock = clock
+        self.options = options
+        self.random = random
+        leaders = LeaderHints(layout: layout)
+        lastToken = random()
     }
-}
 
-extension Router {
+    // MARK: - Leaders
+
+    /// The node that the router is part of; nil for a client's.
+    var ownNode: NodeID? { gateway.ownNode }
+
+    func adopt(_ layout: ClusterLayout) {
+        leaders.adopt(layout)
+        gateway.adopt(layout)
+    }
+
+    /// The node that would be asked for the group now; nil when there is no such group.
+    func leader(of group: GroupID) -> NodeID? { gateway.leader(of: group) ?? leaders.node(leading: group) }
+
+    // MARK: - Numbers
+
+    /// A stamp for a write whose client gave none; every one taken is given back.
+    func takeSession() -> SessionStamp { sessions.take(random: random) }
+
+    func giveBack(_ stamp: SessionStamp) { sessions.giveBack(stamp) }
+
+    /// A number for a try of a numbered write. It is above all that this caller has given out or was told of, so that a
+    /// client's next statement does not yield to the one before it. Chance tells it from the numbers of other routers.
+    func nextAttempt() -> UInt64 {
+        let (next, isOver) = attemptFloor.addingReportingOverflow(Self.attemptStep)
+        if !isOver { attemptFloor = next }
+        return attemptFloor | random() % Self.attemptStep
+    }
+
+    /// Makes the next try's number higher than one that a group has named.
+    func outbid(_ attempt: UInt64) { attemptFloor = max(attemptFloor, attempt / Self.attemptStep * Self.attemptStep) }
+
+    private static let attemptStep: UInt64 = 1 << 24
+
+    /// A number that no other read has, of this router or of another.
+    func makeToken() -> UInt64 {
+        lastToken &+= 1
+        return lastToken
+    }
+
+    // MARK: - Asking
+
     /// Asks several groups at once and waits for all of them; results are in the order of the questions.
     ///
     /// When the command is cancelled meanwhile, reads are not waited for: their results are error 11601, and the groups are told
@@ -47,7 +92,7 @@ extension Router {
         var attempts: [Attempt] = []
         attempts.reserveCapacity(questions.count)
         for (index, question) in questions.enumerated() {
-            let attempt = Attempt(router: self, question: question, deadline: deadline) { result, node in
+            let attempt = Attempt(caller: self, question: question, deadline: deadline) { result, node in
                 answers.set(index, result, node)
             }
             attempts.append(attempt)
@@ -61,7 +106,7 @@ extension Router {
     /// Asks one group and waits for its answer.
     func ask(_ question: Question, deadline: UInt64) async -> GroupResult {
         let awaited = Awaited<GroupResult>()
-        let attempt = Attempt(router: self, question: question, deadline: deadline) { result, _ in awaited.set(result) }
+        let attempt = Attempt(caller: self, question: question, deadline: deadline) { result, _ in awaited.set(result) }
         attempt.start()
         if let result = await awaited.result(isInterruptible: question.isInterruptible) { return result }
         attempt.abandon()
@@ -70,7 +115,7 @@ extension Router {
 
     /// Asks one group and calls back, perhaps before this returns.
     func start(_ question: Question, deadline: UInt64, completion: @escaping (GroupResult) -> Void) {
-        Attempt(router: self, question: question, deadline: deadline) { result, _ in completion(result) }.start()
+        Attempt(caller: self, question: question, deadline: deadline) { result, _ in completion(result) }.start()
     }
 
     /// As ``start(_:deadline:completion:)``, and says which node the answer came from.
@@ -79,7 +124,7 @@ extension Router {
     func startNoting(
         _ question: Question, deadline: UInt64, completion: @escaping (GroupResult, NodeID) -> Void
     ) -> (() -> Void)? {
-        let attempt = Attempt(router: self, question: question, deadline: deadline, completion: completion)
+        let attempt = Attempt(caller: self, question: question, deadline: deadline, completion: completion)
         attempt.start()
         return attempt.isFinished ? nil : attempt.giveUp
     }
@@ -87,37 +132,19 @@ extension Router {
     /// Asks without waiting for the answer, for what is only a courtesy (closing cursors).
     func tell(_ question: Question) {
         let deadline = clock.nanoseconds + options.commandNanoseconds
-        Attempt(router: self, question: question, deadline: deadline) { _, _ in }.start()
+        Attempt(caller: self, question: question, deadline: deadline) { _, _ in }.start()
     }
-}
 
-extension Question {
-    /// Whether nothing is left behind when nobody waits for the answer. What the meta group is asked belongs to changes of several steps.
-    fileprivate var isInterruptible: Bool {
-        (request.operation.isInterruptible && group != .meta) || endsWithCommand
-    }
-}
-
-extension Router {
-    static let interrupted = QueryError(.interrupted, "operation was interrupted")
-
-    /// Lets others have the loop when this command has had it for long: sockets and timers too, which a task that only
-    /// yields would keep waiting.
-    ///
-    /// - Throws: when the command is cancelled.
-    func makeWay(since begin: inout UInt64) async throws(QueryError) {
-        if Task.isCancelled { throw Router.interrupted }
-        let now = clock.nanoseconds
-        guard now &- begin > options.turnNanoseconds else { return }
-        await withCheckedContinuation { continuation in clock.afterOthers { continuation.resume() } }
-        begin = clock.nanoseconds
-        if Task.isCancelled { throw Router.interrupted }
+    /// Tells a replica that nobody will ask for the rest of a cursor.
+    func close(cursor: Int64, of group: GroupID, at node: NodeID) {
+        let request = GroupRequest(.killCursors, collection: .system, body: ["cursors": .array([.int64(cursor)])])
+        tell(Question(group, request, at: node))
     }
 }
 
 /// The life of one question: which node to ask, what to do about a refusal, when to give up.
 private final class Attempt {
-    private let router: Router
+    private let caller: GroupCaller
     private let question: Question
     private let deadline: UInt64
     private let completion: (GroupResult, NodeID) -> Void
@@ -137,19 +164,20 @@ private final class Attempt {
     /// By which the group knows the read, should it have to end.
     private var token: UInt64?
 
-    init(router: Router, question: Question, deadline: UInt64, completion: @escaping (GroupResult, NodeID) -> Void) {
-        self.router = router
+    init(caller: GroupCaller, question: Question, deadline: UInt64, completion: @escaping (GroupResult, NodeID) -> Void)
+    {
+        self.caller = caller
         self.question = question
         self.deadline = deadline
         self.completion = completion
-        pause = router.options.retryPauseNanoseconds
+        pause = caller.options.retryPauseNanoseconds
     }
 
     /// Has the group end what it does for this question, and asks nobody any more.
     func abandon() {
         isAbandoned = true
         guard let token else { return }
-        router.tell(
+        caller.tell(
             Question(
                 question.group,
                 GroupRequest(.interrupt, collection: .system, body: ["token": .int64(Int64(bitPattern: token))]),
@@ -166,7 +194,7 @@ private final class Attempt {
     func start() {
         guard !isAbandoned else { return }
         let group = question.group
-        guard let node = question.node ?? router.gateway.leader(of: group) ?? router.leaders.node(leading: group) else {
+        guard let node = question.node ?? caller.leader(of: group) else {
             return finish(.failure(.error(QueryError(.shardNotFound, "there is no group \(group.rawValue)"))))
         }
         asked = node
@@ -174,8 +202,8 @@ private final class Attempt {
     }
 
     private func send(to node: NodeID) {
-        if question.isInterruptible, token == nil { token = router.makeToken() }
-        let now = router.clock.nanoseconds
+        if question.isInterruptible, token == nil { token = caller.makeToken() }
+        let now = caller.clock.nanoseconds
         guard now < deadline else { return finish(.failure(.unavailable("the command ran out of time"))) }
         asked = node
         askedAt = now
@@ -186,7 +214,7 @@ private final class Attempt {
             let milliseconds = (deadline - now) / 1_000_000
             request.budgetMilliseconds = UInt32(clamping: milliseconds - min(milliseconds / 10, 500) + 1)
         }
-        router.gateway.call(request, to: question.group, at: node, deadline: deadline) { result in
+        caller.gateway.call(request, to: question.group, at: node, deadline: deadline) { result in
             self.receive(result, from: node)
         }
     }
@@ -200,21 +228,21 @@ private final class Attempt {
         if isAbandoned {
             // It was quicker than the request to end it. Nobody will ask for the rest.
             if case .success(let reply) = result, reply.openCursor != 0 {
-                router.close(CursorStream(group: question.group, node: node, cursor: reply.openCursor, buffer: []))
+                caller.close(cursor: reply.openCursor, of: question.group, at: node)
             }
             return
         }
         if question.node != nil { return finish(result) }
         switch result {
         case .success:
-            router.leaders.note(leader: node, of: question.group)
+            caller.leaders.note(leader: node, of: question.group)
             finish(result)
         case .failure(.notLeader(let hint)):
             notLeader(node, hint: hint)
         case .failure(.unavailable):
             // The request may have been carried out. A cursor moves with each getMore, so that one cannot be repeated.
             guard question.request.isRepeatable else { return finish(result) }
-            router.leaders.doubt(node, of: question.group)
+            caller.leaders.doubt(node, of: question.group)
             again(result)
         case .failure(.needsDescriptor):
             install(at: node, result)
@@ -227,26 +255,26 @@ private final class Attempt {
         let group = question.group
         if let hint, hint != node, redirections < 3 {
             redirections += 1
-            router.leaders.note(leader: hint, of: group)
+            caller.leaders.note(leader: hint, of: group)
             return send(to: hint)
         }
-        router.leaders.doubt(node, of: group)
+        caller.leaders.doubt(node, of: group)
         again(.failure(.unavailable("group \(group.rawValue) has no leader that could be found")))
     }
 
     /// Asks again after a pause, or ends with `result` when the time is up.
     private func again(_ result: GroupResult) {
         redirections = 0
-        let now = router.clock.nanoseconds
+        let now = caller.clock.nanoseconds
         // A node that was lost after it had worked for longer than that is no reason to give up at once.
-        if now - askedAt > router.options.commandNanoseconds { patienceEnd = nil }
-        let end = patienceEnd ?? now + router.options.commandNanoseconds
+        if now - askedAt > caller.options.commandNanoseconds { patienceEnd = nil }
+        let end = patienceEnd ?? now + caller.options.commandNanoseconds
         patienceEnd = end
         guard now + pause < min(deadline, end) else { return finish(result) }
         // A random share keeps routers that lost the same leader from asking in step.
-        let wait = pause / 2 + router.random() % (pause / 2 + 1)
-        pause = min(pause * 2, router.options.retryPauseNanosecondsMax)
-        router.clock.schedule(afterNanoseconds: wait) { self.start() }
+        let wait = pause / 2 + caller.random() % (pause / 2 + 1)
+        pause = min(pause * 2, caller.options.retryPauseNanosecondsMax)
+        caller.clock.schedule(afterNanoseconds: wait) { self.start() }
     }
 
     private func install(at node: NodeID, _ result: GroupResult) {
@@ -254,7 +282,7 @@ private final class Attempt {
         installations += 1
         let request = GroupRequest(
             .installDescriptor, collection: descriptor.id, epoch: descriptor.epoch, body: descriptor.document)
-        Attempt(router: router, question: Question(question.group, request), deadline: deadline) { answer, _ in
+        Attempt(caller: caller, question: Question(question.group, request), deadline: deadline) { answer, _ in
             switch answer {
             case .success: self.start()
             case .failure: self.finish(answer)
@@ -271,16 +299,5 @@ extension GroupRequest {
         case .getMore: false
         default: true
         }
-    }
-}
-
-extension Router: GroupLeaders {
-    public var groupCount: Int { layout.groups.count }
-
-    public func ask(
-        leaderOf group: GroupID, _ request: GroupRequest, deadline: UInt64,
-        completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
-    ) {
-        start(Question(group, request), deadline: deadline, completion: completion)
     }
 }
