@@ -14,11 +14,14 @@ struct SupportedOperationsTests {
     private static let repository = URL(fileURLWithPath: #filePath)
         .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
     private static let page = repository.appending(
-        path: "Sources/CairnServer/CairnServer.docc/SupportedOperations.md")
+        path: "Sources/cairn/Cairn.docc/Compatibility.md")
 
     @Test("The page agrees with the code")
     func pageIsCurrent() throws {
-        let made = try Self.markdown()
+        let old = try String(contentsOf: Self.page, encoding: .utf8)
+        // The prose above the tables is written by hand.
+        let tables = try #require(old.range(of: "\n## Commands\n"))
+        let made = String(old[...tables.lowerBound]) + (try Self.markdown())
         if ProcessInfo.processInfo.environment["CAIRN_REWRITE"] == "1" {
             try made.write(to: Self.page, atomically: true, encoding: .utf8)
         }
@@ -54,18 +57,7 @@ struct SupportedOperationsTests {
             ("Update operators", "updates", "Pipelines as updates are supported as well.", update),
             ("Projection operators of find", "projections", "`$positional` stands for `array.$`.", projection),
         ]
-        var text = """
-            # What of MongoDB 8.0 is supported
-
-            Every name of MongoDB 8.0's query language, and what Cairn says to it.
-
-            ## Overview
-
-            This page is made from the code, by a test that puts each name to the parsers, and checked by the same test. A name
-            that is not supported is never passed over: the command that has it ends with the error of the table.
-
-
-            """
+        var text = ""
         for section in sections {
             let judged = names[section.key, default: []].map { ($0, section.judge($0)) }
             let count = judged.filter { $0.1 == .supported }.count
