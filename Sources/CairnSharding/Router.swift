@@ -97,7 +97,10 @@ public final class Router {
         case nil: break
         }
         do throws(QueryError) {
-            if command.deadline == nil { command.deadline = try deadline(of: command) }
+            let deadline = if let given = command.deadline { given } else { try deadline(of: command) }
+            command.context = CommandContext(
+                deadline: deadline, limit: command.body["maxTimeMS"]?.isTruthy == true ? deadline : nil,
+                session: command.session)
             try Router.refuseTransactions(command)
             do throws(QueryError) {
                 return owned(try await dispatch(command), by: command)
@@ -237,6 +240,6 @@ extension Router: GroupLeaders {
         leaderOf group: GroupID, _ request: GroupRequest, deadline: UInt64,
         completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
     ) {
-        caller.start(Question(group, request), deadline: deadline, completion: completion)
+        caller.start(Question(group, request), CommandContext(deadline: deadline), completion: completion)
     }
 }

@@ -5,8 +5,9 @@ public import CairnQuery
 extension Router {
     /// The layout that the meta group has, or nil as long as it is the configuration's.
     public func storedLayout(deadline: UInt64) async throws(QueryError) -> ClusterLayout? {
+        let context = CommandContext(deadline: deadline)
         let body: Document = ["filter": ["_id": "layout"], "limit": 1, "singleBatch": true]
-        let reply = try await askCatalog(.find, CatalogCollections.layout, body: body, deadline: deadline)
+        let reply = try await askCatalog(.find, CatalogCollections.layout, body: body, context)
         guard let document = reply.documents.first else { return nil }
         guard let layout = ClusterLayout(document: document) else {
             throw QueryError(.internalError, "the layout in the meta group does not decode")
@@ -22,31 +23,34 @@ extension Router {
     /// - Returns: the layout that holds the change.
     /// - Throws: ``QueryError`` when the change is refused (``ClusterLayout/applying(_:)``) or the meta group does not answer.
     public func changeLayout(_ change: LayoutChange, deadline: UInt64) async throws(QueryError) -> ClusterLayout {
+        let context = CommandContext(deadline: deadline)
         var retries = StaleRetries()
         while true {
             let stored = try await storedLayout(deadline: deadline)
             let current = stored.map { $0.version < layout.version ? layout : $0 } ?? layout
             let next = try current.applying(change)
             if next == current { return current }
-            if try await store(next, over: stored, deadline: deadline) { return next }
-            try await retries.next(self, deadline: deadline)
+            if try await store(next, over: stored, context) { return next }
+            try await retries.next(self, context)
         }
     }
 
     /// Puts a layout into the meta group that is newer than the one it has: a recovery made it, while the group had no leader.
     public func restore(_ newer: ClusterLayout, over stored: ClusterLayout?, deadline: UInt64) async throws(QueryError)
     {
+        let context = CommandContext(deadline: deadline)
         guard newer.version > stored?.version ?? 0 else { return }
-        _ = try await store(newer, over: stored, deadline: deadline)
+        _ = try await store(newer, over: stored, context)
     }
 
     /// The groups of which the node still holds a replica, as their leaders say.
     public func groups(on node: NodeID, deadline: UInt64) async throws(QueryError) -> [GroupID] {
+        let context = CommandContext(deadline: deadline)
         let questions = layout.groups.map { group in
             Question(group.id, GroupRequest(.members, collection: .system))
         }
         var found: [GroupID] = []
-        for (question, result) in zip(questions, await caller.ask(questions, deadline: deadline)) {
+        for (question, result) in zip(questions, await caller.ask(questions, context)) {
             do throws(CommandFailure) {
                 let nodes = try result.reply().body["nodes"]?.asArray ?? []
                 if nodes.contains(where: { $0.int64Exactly == Int64(node.rawValue) }) { found.append(question.group) }
@@ -59,9 +63,10 @@ extension Router {
 
     /// How far the leaders of these groups have applied their logs; a group whose leader does not answer is left out.
     public func appliedIndexes(of groups: [GroupID], deadline: UInt64) async -> [GroupID: UInt64] {
+        let context = CommandContext(deadline: deadline)
         let questions = groups.map { Question($0, GroupRequest(.members, collection: .system)) }
         var found: [GroupID: UInt64] = [:]
-        for case (let group, .success(let reply)) in zip(groups, await caller.ask(questions, deadline: deadline)) {
+        for case (let group, .success(let reply)) in zip(groups, await caller.ask(questions, context)) {
             // Earlier builds do not say.
             found[group] = UInt64(clamping: reply.body["applied"]?.int64Exactly ?? 0)
         }
@@ -83,11 +88,11 @@ extension Router {
 
     /// - Returns: false when somebody else was faster.
     private func store(
-        _ next: ClusterLayout, over stored: ClusterLayout?, deadline: UInt64
+        _ next: ClusterLayout, over stored: ClusterLayout?, _ context: CommandContext
     ) async throws(QueryError) -> Bool {
         guard let stored else {
             let reply = try await askCatalog(
-                .insert, CatalogCollections.layout, documents: [next.document], deadline: deadline)
+                .insert, CatalogCollections.layout, documents: [next.document], context)
             guard let error = try firstWriteError(reply.body) else { return true }
             guard error.code == .duplicateKey else { throw error }
             return false
@@ -96,7 +101,7 @@ extension Router {
             "q": ["_id": "layout", "version": .int64(Int64(stored.version))], "u": .document(next.document),
         ]
         let reply = try await askCatalog(
-            .update, CatalogCollections.layout, documents: [statement], deadline: deadline)
+            .update, CatalogCollections.layout, documents: [statement], context)
         if let error = try firstWriteError(reply.body) { throw error }
         return try reply.body.integer("n") == 1
     }

@@ -53,10 +53,10 @@ struct StaleRetries {
 
     /// Waits a little more each time.
     /// - Throws: when the catalog does not come to rest, or the deadline has passed.
-    mutating func next(_ router: Router, deadline: UInt64) async throws(QueryError) {
+    mutating func next(_ router: Router, _ context: CommandContext) async throws(QueryError) {
         count += 1
         if Task.isCancelled { throw QueryError(.interrupted, "operation was interrupted: its client is gone") }
-        guard count <= router.options.staleRetriesMax, router.clock.nanoseconds < deadline else {
+        guard count <= router.options.staleRetriesMax, router.clock.nanoseconds < context.deadline else {
             throw QueryError(.hostUnreachable, "the collection's placement did not come to rest in time")
         }
         // The first time a fresh look is all that is needed; later a change is under way that takes its time.

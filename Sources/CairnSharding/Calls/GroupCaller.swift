@@ -76,23 +76,23 @@ final class GroupCaller {
     /// When the command is cancelled meanwhile, reads are not waited for: their results are error 11601, and the groups are told
     /// to end them. Writes are waited for, because what becomes of them is not for the router to say; except for those that change
     /// many documents (``Question/endsWithCommand``).
-    func ask(_ questions: [Question], deadline: UInt64) async -> [GroupResult] {
-        await gather(questions, deadline: deadline).map(\.result)
+    func ask(_ questions: [Question], _ context: CommandContext) async -> [GroupResult] {
+        await gather(questions, context).map(\.result)
     }
 
-    /// As ``ask(_:deadline:)``, and says which node each answer came from.
-    func askNoting(_ questions: [Question], deadline: UInt64) async -> [(result: GroupResult, node: NodeID)] {
-        await gather(questions, deadline: deadline)
+    /// As ``ask(_:_:)``, and says which node each answer came from.
+    func askNoting(_ questions: [Question], _ context: CommandContext) async -> [(result: GroupResult, node: NodeID)] {
+        await gather(questions, context)
     }
 
     private func gather(
-        _ questions: [Question], deadline: UInt64
+        _ questions: [Question], _ context: CommandContext
     ) async -> [(result: GroupResult, node: NodeID)] {
         let answers = Answers(count: questions.count, isInterruptible: questions.allSatisfy(\.isInterruptible))
         var attempts: [Attempt] = []
         attempts.reserveCapacity(questions.count)
         for (index, question) in questions.enumerated() {
-            let attempt = Attempt(caller: self, question: question, deadline: deadline) { result, node in
+            let attempt = Attempt(caller: self, question: question, deadline: context.deadline) { result, node in
                 answers.set(index, result, node)
             }
             attempts.append(attempt)
@@ -104,9 +104,11 @@ final class GroupCaller {
     }
 
     /// Asks one group and waits for its answer.
-    func ask(_ question: Question, deadline: UInt64) async -> GroupResult {
+    func ask(_ question: Question, _ context: CommandContext) async -> GroupResult {
         let awaited = Awaited<GroupResult>()
-        let attempt = Attempt(caller: self, question: question, deadline: deadline) { result, _ in awaited.set(result) }
+        let attempt = Attempt(caller: self, question: question, deadline: context.deadline) { result, _ in
+            awaited.set(result)
+        }
         attempt.start()
         if let result = await awaited.result(isInterruptible: question.isInterruptible) { return result }
         attempt.abandon()
@@ -114,17 +116,18 @@ final class GroupCaller {
     }
 
     /// Asks one group and calls back, perhaps before this returns.
-    func start(_ question: Question, deadline: UInt64, completion: @escaping (GroupResult) -> Void) {
-        Attempt(caller: self, question: question, deadline: deadline) { result, _ in completion(result) }.start()
+    func start(_ question: Question, _ context: CommandContext, completion: @escaping (GroupResult) -> Void) {
+        Attempt(caller: self, question: question, deadline: context.deadline) { result, _ in completion(result) }
+            .start()
     }
 
-    /// As ``start(_:deadline:completion:)``, and says which node the answer came from.
+    /// As ``start(_:_:completion:)``, and says which node the answer came from.
     ///
     /// - Returns: what ends it before its time, with ``interrupted``; nil when it has ended already.
     func startNoting(
-        _ question: Question, deadline: UInt64, completion: @escaping (GroupResult, NodeID) -> Void
+        _ question: Question, _ context: CommandContext, completion: @escaping (GroupResult, NodeID) -> Void
     ) -> (() -> Void)? {
-        let attempt = Attempt(caller: self, question: question, deadline: deadline, completion: completion)
+        let attempt = Attempt(caller: self, question: question, deadline: context.deadline, completion: completion)
         attempt.start()
         return attempt.isFinished ? nil : attempt.giveUp
     }

@@ -9,14 +9,14 @@ import CairnQuery
 extension Router {
     func askCatalog(
         _ operation: GroupOperation, _ descriptor: CollectionDescriptor, body: Document = Document(),
-        documents: [Document] = [], deadline: UInt64
+        documents: [Document] = [], _ context: CommandContext
     ) async throws(QueryError) -> GroupReply {
         var request = GroupRequest(
             operation, collection: descriptor.id, epoch: descriptor.epoch, body: body, documents: documents)
         let stamp = operation.isWrite ? caller.takeSession() : nil
         defer { if let stamp { caller.giveBack(stamp) } }
         request.session = stamp
-        let result = await caller.ask(Question(.meta, request, descriptor), deadline: deadline)
+        let result = await caller.ask(Question(.meta, request, descriptor), context)
         do throws(CommandFailure) {
             return try result.reply()
         } catch {
@@ -28,11 +28,11 @@ extension Router {
     }
 
     /// The entry of a name, straight from the meta group's leader.
-    func catalogEntry(_ namespace: Namespace, deadline: UInt64) async throws(QueryError) -> CatalogEntry? {
+    func catalogEntry(_ namespace: Namespace, _ context: CommandContext) async throws(QueryError) -> CatalogEntry? {
         let body: Document = [
             "filter": ["ns": .string(BSONString(namespace.description))], "limit": 1, "singleBatch": true,
         ]
-        let reply = try await askCatalog(.find, CatalogCollections.collections, body: body, deadline: deadline)
+        let reply = try await askCatalog(.find, CatalogCollections.collections, body: body, context)
         guard let document = reply.documents.first else { return nil }
         return try CatalogEntry(document)
     }
@@ -41,7 +41,7 @@ extension Router {
     ///
     /// - Parameter changedSince: only those in the middle of a change, or changed after that time in milliseconds since 1970.
     func catalogEntries(
-        database: String? = nil, changedSince: Int64? = nil, deadline: UInt64
+        database: String? = nil, changedSince: Int64? = nil, _ context: CommandContext
     ) async throws(QueryError) -> [CatalogEntry] {
         var entries: [CatalogEntry] = []
         var last: Int64 = 0
@@ -61,7 +61,7 @@ extension Router {
             let body: Document = [
                 "filter": .document(filter), "sort": ["_id": 1], "limit": 1000, "batchSize": 1000, "singleBatch": true,
             ]
-            let reply = try await askCatalog(.find, CatalogCollections.collections, body: body, deadline: deadline)
+            let reply = try await askCatalog(.find, CatalogCollections.collections, body: body, context)
             var turnBegan = clock.nanoseconds
             for document in reply.documents {
                 entries.append(try CatalogEntry(document))
@@ -73,11 +73,11 @@ extension Router {
     }
 
     /// A number that no collection had before.
-    func nextCollectionID(deadline: UInt64) async throws(QueryError) -> CollectionID {
+    func nextCollectionID(_ context: CommandContext) async throws(QueryError) -> CollectionID {
         let body: Document = [
             "query": ["_id": "collection"], "update": ["$inc": ["last": .int64(1)]], "upsert": true, "new": true,
         ]
-        let reply = try await askCatalog(.findAndModify, CatalogCollections.counters, body: body, deadline: deadline)
+        let reply = try await askCatalog(.findAndModify, CatalogCollections.counters, body: body, context)
         guard case .document(let counter)? = reply.body["value"], let last = try counter.integer("last"),
             let id = UInt32(exactly: last - 1 + CatalogCollections.firstUserID)
         else { throw QueryError(.internalError, "no more numbers for collections") }
@@ -86,9 +86,9 @@ extension Router {
 
     /// Adds an entry.
     /// - Returns: false when the name is taken.
-    func addCatalogEntry(_ entry: CatalogEntry, deadline: UInt64) async throws(QueryError) -> Bool {
+    func addCatalogEntry(_ entry: CatalogEntry, _ context: CommandContext) async throws(QueryError) -> Bool {
         let reply = try await askCatalog(
-            .insert, CatalogCollections.collections, documents: [entry.document], deadline: deadline)
+            .insert, CatalogCollections.collections, documents: [entry.document], context)
         guard let error = try firstWriteError(reply.body) else { return true }
         guard error.code == .duplicateKey else { throw error }
         return false
@@ -97,11 +97,11 @@ extension Router {
     /// Replaces the entry of `entry`'s collection if its epoch still is `epoch`, and its state `state` unless that is nil.
     /// - Returns: false when somebody else changed it, or the new name is taken.
     func replaceCatalogEntry(
-        _ entry: CatalogEntry, ifEpoch epoch: UInt64, _ state: CatalogEntry.State? = nil, deadline: UInt64
+        _ entry: CatalogEntry, ifEpoch epoch: UInt64, in state: CatalogEntry.State? = nil, _ context: CommandContext
     ) async throws(QueryError) -> Bool {
         let reply = try await askCatalog(
             .update, CatalogCollections.collections, documents: [Router.replacement(entry, ifEpoch: epoch, state)],
-            deadline: deadline)
+            context)
         if let error = try firstWriteError(reply.body) {
             guard error.code == .duplicateKey else { throw error }
             return false
@@ -127,10 +127,10 @@ extension Router {
         return filter
     }
 
-    func removeCatalogEntries(_ ids: [CollectionID], deadline: UInt64) async throws(QueryError) {
+    func removeCatalogEntries(_ ids: [CollectionID], _ context: CommandContext) async throws(QueryError) {
         let statements = ids.map { id -> Document in ["q": ["_id": .int64(Int64(id.rawValue))], "limit": 1] }
         let reply = try await askCatalog(
-            .delete, CatalogCollections.collections, documents: statements, deadline: deadline)
+            .delete, CatalogCollections.collections, documents: statements, context)
         if let error = try firstWriteError(reply.body) { throw error }
     }
 

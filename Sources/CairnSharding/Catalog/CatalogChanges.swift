@@ -11,10 +11,10 @@ extension Router {
     func createCollection(
         _ namespace: Namespace, options: Document = Document(), indexes: [IndexDescriptor] = [],
         placement: CollectionDescriptor.Placement = .spread, chunks: [Chunk]? = nil,
-        state: CatalogEntry.State = .ready, deadline: UInt64
+        state: CatalogEntry.State = .ready, _ context: CommandContext
     ) async throws(QueryError) -> CollectionDescriptor? {
-        try await checkCase(ofDatabase: namespace.database, deadline: deadline)
-        let id = try await nextCollectionID(deadline: deadline)
+        try await checkCase(ofDatabase: namespace.database, context)
+        let id = try await nextCollectionID(context)
         var uuid: [UInt8] = []
         for _ in 0..<2 {
             let word = random()
@@ -28,12 +28,12 @@ extension Router {
             indexes: indexes, placement: placement, isClustered: true,
             chunks: chunks ?? self.chunks(for: placement, of: id, namespace.database, options))
         if descriptor.lacksCollatedID, let collation = options["collation"]?.asDocument,
-            let version = try await sharedRules(storing: [collation], deadline: deadline)
+            let version = try await sharedRules(storing: [collation], context)
         {
             descriptor.addCollatedID(collations: version)
         }
         let entry = CatalogEntry(descriptor, state: state, since: clock.wallMilliseconds)
-        guard try await addCatalogEntry(entry, deadline: deadline) else { return nil }
+        guard try await addCatalogEntry(entry, context) else { return nil }
         if !descriptor.isView { shardMap.remember(descriptor, as: namespace) }
         return descriptor
     }
@@ -65,23 +65,23 @@ extension Router {
     ///   several times.
     /// - Returns: the descriptor as it is now, and whether it was changed.
     func changeCollection(
-        _ namespace: Namespace, deadline: UInt64,
+        _ namespace: Namespace, _ context: CommandContext,
         _ change: (CollectionDescriptor) throws(QueryError) -> CollectionDescriptor?
     ) async throws(QueryError) -> (descriptor: CollectionDescriptor, changed: Bool) {
         var retries = StaleRetries()
         while true {
-            guard let current = try await changeable(namespace, deadline: deadline) else {
+            guard let current = try await changeable(namespace, context) else {
                 throw QueryError(.namespaceNotFound, "ns does not exist: \(namespace)")
             }
             guard var new = try change(current) else { return (current, false) }
             new.epoch = current.epoch + 1
             let entry = CatalogEntry(new, since: clock.wallMilliseconds)
-            if try await replaceCatalogEntry(entry, ifEpoch: current.epoch, deadline: deadline) {
+            if try await replaceCatalogEntry(entry, ifEpoch: current.epoch, context) {
                 shardMap.remember(new, as: namespace)
-                try await install(new, deadline: deadline)
+                try await install(new, context)
                 return (new, true)
             }
-            try await retries.next(self, deadline: deadline)
+            try await retries.next(self, context)
         }
     }
 
@@ -90,7 +90,7 @@ extension Router {
     ///
     /// - Parameter yields: whether it fails, with code 117, while an update or deletion of many documents is under way.
     func install(
-        _ descriptor: CollectionDescriptor, on groups: [GroupID]? = nil, yields: Bool = false, deadline: UInt64
+        _ descriptor: CollectionDescriptor, on groups: [GroupID]? = nil, yields: Bool = false, _ context: CommandContext
     ) async throws(QueryError) {
         let body = yields ? descriptor.document.appending("yields", true) : descriptor.document
         let questions = (groups ?? descriptor.groups).map { group in
@@ -101,7 +101,7 @@ extension Router {
                 descriptor)
         }
         do throws(CommandFailure) {
-            _ = try await caller.ask(questions, deadline: deadline).replies()
+            _ = try await caller.ask(questions, context).replies()
         } catch {
             switch error {
             case .error(let error): throw error
@@ -113,16 +113,18 @@ extension Router {
 
     /// Drops a collection: frees the name, deletes at all groups, forgets the entry.
     /// - Returns: the descriptor that was dropped, nil when there was none of that name.
-    func dropCollection(_ namespace: Namespace, deadline: UInt64) async throws(QueryError) -> CollectionDescriptor? {
+    func dropCollection(_ namespace: Namespace, _ context: CommandContext) async throws(QueryError)
+        -> CollectionDescriptor?
+    {
         var retries = StaleRetries()
-        while let current = try await catalogued(namespace, fresh: true, deadline: deadline) {
+        while let current = try await catalogued(namespace, fresh: true, context) {
             if current.isView {
-                if try await removeView(current, deadline: deadline) { return current }
-                try await retries.next(self, deadline: deadline)
+                if try await removeView(current, context) { return current }
+                try await retries.next(self, context)
                 continue
             }
-            if try await drop([current], deadline: deadline).isEmpty { return current }
-            try await retries.next(self, deadline: deadline)
+            if try await drop([current], context).isEmpty { return current }
+            try await retries.next(self, context)
         }
         return nil
     }
@@ -132,7 +134,7 @@ extension Router {
     /// - Parameter state: the one that their entries must be in; nil for any.
     /// - Returns: those that were changed meanwhile, and are still there.
     func drop(
-        _ collections: [CollectionDescriptor], _ state: CatalogEntry.State? = nil, deadline: UInt64
+        _ collections: [CollectionDescriptor], in state: CatalogEntry.State? = nil, _ context: CommandContext
     ) async throws(QueryError) -> [CollectionDescriptor] {
         guard !collections.isEmpty else { return [] }
         let entries = collections.map { current in
@@ -143,7 +145,7 @@ extension Router {
         let reply = try await askCatalog(
             .update, CatalogCollections.collections, body: ["each": true],
             documents: zip(entries, collections).map { Router.replacement($0, ifEpoch: $1.epoch, state) },
-            deadline: deadline)
+            context)
         if let error = try firstWriteError(reply.body) { throw error }
         let areGone: [Bool]
         do throws(CommandFailure) { areGone = try reply.body.eachCounts().map { $1.matched > 0 } } catch {
@@ -151,16 +153,16 @@ extension Router {
         }
         let gone = zip(entries, areGone).filter { $1 }.map(\.0.descriptor)
         for collection in gone { shardMap.forget(Namespace(trusted: collection.database, collection.name)) }
-        if !gone.isEmpty { try await finishDrop(gone, deadline: deadline) }
+        if !gone.isEmpty { try await finishDrop(gone, context) }
         return zip(collections, areGone).filter { !$1 }.map(\.0)
     }
 
     /// Tells every data group, owner or not: one that only heard of a collection must refuse it as well.
-    func finishDrop(_ collections: [CollectionDescriptor], deadline: UInt64) async throws(QueryError) {
+    func finishDrop(_ collections: [CollectionDescriptor], _ context: CommandContext) async throws(QueryError) {
         let questions = layout.dataGroups.flatMap { group in
             collections.map { Question(group, GroupRequest(.dropCollection, collection: $0.id, epoch: $0.epoch)) }
         }
-        for result in await caller.ask(questions, deadline: deadline) {
+        for result in await caller.ask(questions, context) {
             switch result {
             case .success, .failure(.droppedCollection): continue
             case .failure(let failure):
@@ -171,18 +173,18 @@ extension Router {
                 throw error
             }
         }
-        try await removeCatalogEntries(collections.map(\.id), deadline: deadline)
+        try await removeCatalogEntries(collections.map(\.id), context)
     }
 
     /// Finishes or undoes what routers began and, being gone, will not finish. Safe to call at any time by any number of
     /// routers; every few seconds by the node that leads the meta group is enough.
     public func resumeCatalogWork() async {
-        let deadline = clock.nanoseconds + options.commandNanoseconds
+        let context = ownStep
         let now = clock.wallMilliseconds
         // A failure is met again at the next call.
         guard
             let entries = try? await catalogEntries(
-                changedSince: now - Router.changesLookedAfterMilliseconds, deadline: deadline)
+                changedSince: now - Router.changesLookedAfterMilliseconds, context)
         else { return }
         let recent = Set(entries.map(\.descriptor.id))
         installed = installed.filter { recent.contains($0.key) }
@@ -195,14 +197,14 @@ extension Router {
                 // The router that changed it may have died before it told the groups.
                 let descriptor = entry.descriptor
                 guard !descriptor.isView, installed[descriptor.id] != descriptor.epoch else { continue }
-                if (try? await install(descriptor, deadline: deadline)) != nil {
+                if (try? await install(descriptor, context)) != nil {
                     installed[descriptor.id] = descriptor.epoch
                 }
-            case .dropping where isOld: try? await finishDrop([entry.descriptor], deadline: deadline)
+            case .dropping where isOld: try? await finishDrop([entry.descriptor], context)
             case .copying, .sealed, .moving:
-                if isAbandoned(entry) { try? await reopen(entry, deadline: deadline) }
+                if isAbandoned(entry) { try? await reopen(entry, context) }
             case .filling where now - entry.since > Router.abandonedCopyAfterMilliseconds:
-                _ = try? await drop([entry.descriptor], .filling, deadline: deadline)
+                _ = try? await drop([entry.descriptor], in: .filling, context)
             case .ready, .dropping, .filling: continue
             }
         }

@@ -6,7 +6,7 @@ extension Router {
     func collMod(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
         try refuseCatalogWrite(namespace)
-        guard let current = try await catalogued(namespace, fresh: true, deadline: command.deadline!) else {
+        guard let current = try await catalogued(namespace, fresh: true, command.context) else {
             throw QueryError(.namespaceNotFound, "ns does not exist: \(namespace)")
         }
         if current.isView { return try await changeView(namespace, command) }
@@ -40,7 +40,7 @@ extension Router {
         }
         if let validator = try command.body.nested("validator") { _ = try Filter(parsing: validator) }
         var reply = Document()
-        _ = try await changeCollection(namespace, deadline: command.deadline!) { (current) throws(QueryError) in
+        _ = try await changeCollection(namespace, command.context) { (current) throws(QueryError) in
             var new = current
             for (name, value) in changes { new.options.set(name, value) }
             if changes.contains(where: { $0.0 == "validator" }) {

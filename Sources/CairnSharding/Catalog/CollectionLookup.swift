@@ -6,9 +6,9 @@ extension Router {
     /// - Parameter fresh: asks the meta group even if the map has an entry, because a group refused that one.
     /// - Throws: `CommandNotSupportedOnView` (166) when it is a view's.
     func collection(
-        _ namespace: Namespace, fresh: Bool = false, deadline: UInt64
+        _ namespace: Namespace, fresh: Bool = false, _ context: CommandContext
     ) async throws(QueryError) -> CollectionDescriptor? {
-        let found = try await catalogued(namespace, fresh: fresh, deadline: deadline)
+        let found = try await catalogued(namespace, fresh: fresh, context)
         if let found { try Router.refuseView(found) }
         return found
     }
@@ -22,20 +22,20 @@ extension Router {
 
     /// The collection or view of that name; nil when there is none.
     func catalogued(
-        _ namespace: Namespace, fresh: Bool = false, deadline: UInt64
+        _ namespace: Namespace, fresh: Bool = false, _ context: CommandContext
     ) async throws(QueryError) -> CollectionDescriptor? {
         if let fixed = CatalogCollections.descriptor(of: namespace) { return fixed }
         if !fresh, let known = shardMap[namespace] { return known }
-        return try await settledEntry(namespace, deadline: deadline)?.descriptor
+        return try await settledEntry(namespace, context)?.descriptor
     }
 
     /// The entry of a name, straight from the meta group; nil when there is none. Not while the collection is between two
     /// places, which takes moments, and not as a router that is gone has left it.
-    func settledEntry(_ namespace: Namespace, deadline: UInt64) async throws(QueryError) -> CatalogEntry? {
+    func settledEntry(_ namespace: Namespace, _ context: CommandContext) async throws(QueryError) -> CatalogEntry? {
         var retries = StaleRetries()
-        while let entry = try await catalogEntry(namespace, deadline: deadline), entry.state != .dropping {
+        while let entry = try await catalogEntry(namespace, context), entry.state != .dropping {
             if entry.isBeingCopied, isAbandoned(entry) {
-                try await reopen(entry, deadline: deadline)
+                try await reopen(entry, context)
             } else if entry.state != .moving {
                 if entry.descriptor.isView {
                     shardMap.forget(namespace)
@@ -44,7 +44,7 @@ extension Router {
                 }
                 return entry
             }
-            try await retries.next(self, deadline: deadline)
+            try await retries.next(self, context)
         }
         shardMap.forget(namespace)
         return nil
@@ -52,15 +52,15 @@ extension Router {
 
     /// The collection of that name, made with default options when there is none, as the first write to it does.
     func collectionForWriting(
-        _ namespace: Namespace, fresh: Bool = false, deadline: UInt64
+        _ namespace: Namespace, fresh: Bool = false, _ context: CommandContext
     ) async throws(QueryError) -> CollectionDescriptor {
         try refuseCatalogWrite(namespace)
         while true {
-            if let found = try await collection(namespace, fresh: fresh, deadline: deadline) { return found }
+            if let found = try await collection(namespace, fresh: fresh, context) { return found }
             if namespace.collection.hasPrefix("system."), namespace.collection != "system.js" {
                 throw QueryError(.invalidNamespace, "Invalid system namespace: \(namespace)")
             }
-            if let made = try await createCollection(namespace, deadline: deadline) { return made }
+            if let made = try await createCollection(namespace, context) { return made }
             // Somebody else was faster.
         }
     }

@@ -12,32 +12,32 @@ extension Router {
     ///   same. Nil when nothing has to be.
     /// - Throws: code 17152 when they are not.
     func replaceCollection(
-        _ from: Namespace, over target: Namespace, since model: CollectionDescriptor? = nil, deadline: UInt64
+        _ from: Namespace, over target: Namespace, since model: CollectionDescriptor? = nil, _ context: CommandContext
     ) async throws(QueryError) {
         var retries = StaleRetries()
         while true {
-            guard let current = try await changeable(from, deadline: deadline) else {
+            guard let current = try await changeable(from, context) else {
                 throw QueryError(.namespaceNotFound, "Source collection \(from) does not exist")
             }
             var renamed = current
             renamed.database = target.database
             renamed.name = target.collection
             renamed.epoch += 1
-            if let old = try await changeable(target, deadline: deadline) {
+            if let old = try await changeable(target, context) {
                 if let model, old.options != model.options || Set(old.indexes) != Set(model.indexes) {
                     throw QueryError(
                         ErrorCode(17152),
                         "options or indexes of target collection \(target) changed while processing $out")
                 }
                 let entry = CatalogEntry(old, since: clock.wallMilliseconds)
-                if try await exchange(entry, for: renamed, from: from, deadline: deadline) != .refused { return }
+                if try await exchange(entry, for: renamed, from: from, context) != .refused { return }
             } else {
                 let entry = CatalogEntry(renamed, since: clock.wallMilliseconds)
-                if try await replaceCatalogEntry(entry, ifEpoch: current.epoch, deadline: deadline) {
-                    return try await finishRename(renamed, from: from, to: target, deadline: deadline)
+                if try await replaceCatalogEntry(entry, ifEpoch: current.epoch, context) {
+                    return try await finishRename(renamed, from: from, to: target, context)
                 }
             }
-            try await retries.next(self, deadline: deadline)
+            try await retries.next(self, context)
         }
     }
 
@@ -59,7 +59,7 @@ extension Router {
     ///   - keepingOld: For how many milliseconds the groups keep what they have of the old one, for cursors that are open on it.
     func exchange(
         _ old: CatalogEntry, for renamed: CollectionDescriptor, from: Namespace, keepingOld: Int64 = 0,
-        deadline: UInt64
+        _ context: CommandContext
     ) async throws(QueryError) -> Exchange {
         let target = Namespace(trusted: renamed.database, renamed.name)
         var gone = old.descriptor
@@ -73,21 +73,21 @@ extension Router {
                 Router.replacement(dropped, ifEpoch: old.descriptor.epoch, old.state),
                 Router.replacement(
                     CatalogEntry(renamed, since: clock.wallMilliseconds), ifEpoch: renamed.epoch - 1),
-            ], deadline: deadline)
+            ], context)
         if let error = try firstWriteError(reply.body), error.code != .duplicateKey { throw error }
         switch try reply.body.integer("n") {
         case 2:
-            try await finishRename(renamed, from: from, to: target, deadline: deadline)
+            try await finishRename(renamed, from: from, to: target, context)
             // What is to stay for a while is dropped by others, see `resumeCatalogWork`.
-            if keepingOld == 0 { try await finishDrop([gone], deadline: deadline) }
+            if keepingOld == 0 { try await finishDrop([gone], context) }
             return .done
         case 1:
-            if let now = try await settledEntry(target, deadline: deadline), now.descriptor.id == renamed.id {
-                try await finishRename(renamed, from: from, to: target, deadline: deadline)
+            if let now = try await settledEntry(target, context), now.descriptor.id == renamed.id {
+                try await finishRename(renamed, from: from, to: target, context)
                 return .nameWasFree
             }
             // The new one is gone, so the old one stays.
-            try await reopen(dropped, deadline: deadline)
+            try await reopen(dropped, context)
             return .refused
         default: return .refused
         }
@@ -95,11 +95,11 @@ extension Router {
 
     /// Tells routers and groups of a collection's new name, once the catalog has it.
     func finishRename(
-        _ renamed: CollectionDescriptor, from: Namespace, to: Namespace, deadline: UInt64
+        _ renamed: CollectionDescriptor, from: Namespace, to: Namespace, _ context: CommandContext
     ) async throws(QueryError) {
         shardMap.forget(from)
         shardMap.remember(renamed, as: to)
         // From here on no group serves routers that know it by its old name.
-        try await install(renamed, deadline: deadline)
+        try await install(renamed, context)
     }
 }

@@ -20,7 +20,7 @@ extension Router {
         if command.body["viewOn"] != nil { return try await createView(namespace, command) }
         let options = try CollectionOptions(creating: command.body)
         while true {
-            if let existing = try await catalogued(namespace, fresh: true, deadline: command.deadline!) {
+            if let existing = try await catalogued(namespace, fresh: true, command.context) {
                 // The same again is no error, as in MongoDB 7.
                 guard existing.options == options.document else {
                     throw QueryError(.namespaceExists, "Collection \(namespace) already exists.")
@@ -28,7 +28,7 @@ extension Router {
                 return Router.done
             }
             if try await createCollection(
-                namespace, options: options.document, placement: options.placement, deadline: command.deadline!) != nil
+                namespace, options: options.document, placement: options.placement, command.context) != nil
             {
                 return Router.done
             }
@@ -39,7 +39,7 @@ extension Router {
     func drop(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
         try refuseCatalogWrite(namespace)
-        guard let dropped = try await dropCollection(namespace, deadline: command.deadline!) else { return Router.done }
+        guard let dropped = try await dropCollection(namespace, command.context) else { return Router.done }
         if dropped.isView { return ["ns": .string(BSONString(namespace.description)), "ok": 1.0] }
         return [
             "nIndexesWas": .int32(Int32(dropped.clientIndexes.count + 1)),
@@ -52,17 +52,17 @@ extension Router {
     func dropDatabase(_ command: ClientCommand) async throws(QueryError) -> Document {
         try Namespace.check(database: command.database)
         try refuseCatalogWrite(Namespace(trusted: command.database, ""))
-        var left = try await catalogEntries(database: command.database, deadline: command.deadline!)
+        var left = try await catalogEntries(database: command.database, command.context)
             .filter { $0.state != .dropping }[...]
         if left.isEmpty { return Router.done }
         while !left.isEmpty {
             let round = left.prefix(Router.droppedAtOnce)
             left.removeFirst(round.count)
-            let deadline = command.limit ?? clock.nanoseconds + options.commandNanoseconds
+            let context = step(of: command.context)
             let isPlain = { (entry: CatalogEntry) in entry.state == .ready && !entry.descriptor.isView }
-            let changed = try await drop(round.filter(isPlain).map(\.descriptor), .ready, deadline: deadline)
+            let changed = try await drop(round.filter(isPlain).map(\.descriptor), in: .ready, context)
             for other in changed + round.filter({ !isPlain($0) }).map(\.descriptor) {
-                _ = try await dropCollection(Namespace(trusted: other.database, other.name), deadline: deadline)
+                _ = try await dropCollection(Namespace(trusted: other.database, other.name), context)
             }
         }
         return ["dropped": .string(BSONString(command.database)), "ok": 1.0]
@@ -90,37 +90,37 @@ extension Router {
             throw QueryError(
                 .illegalOperation, "error with namespace \(namespace): system collections keep their names")
         }
-        let deadline = command.deadline!
-        guard let source = try await catalogued(from, fresh: true, deadline: deadline) else {
+        let context = command.context
+        guard let source = try await catalogued(from, fresh: true, context) else {
             throw QueryError(.namespaceNotFound, "Source collection \(from) does not exist")
         }
         if source.isView { throw QueryError(.commandNotSupportedOnView, "cannot rename view: \(from)") }
-        if let target = try await catalogued(to, fresh: true, deadline: deadline) {
+        if let target = try await catalogued(to, fresh: true, context) {
             if target.isView {
                 throw QueryError(.namespaceExists, "a view already exists with that name: \(to)")
             }
             guard command.body.flag("dropTarget") == true else {
                 throw QueryError(.namespaceExists, "target namespace exists")
             }
-            try await replaceCollection(from, over: to, deadline: deadline)
+            try await replaceCollection(from, over: to, context)
             return Router.done
         }
-        try await checkCase(ofDatabase: to.database, deadline: deadline)
+        try await checkCase(ofDatabase: to.database, context)
         var retries = StaleRetries()
-        while let current = try await changeable(from, deadline: deadline) {
+        while let current = try await changeable(from, context) {
             var renamed = current
             renamed.database = to.database
             renamed.name = to.collection
             renamed.epoch += 1
             let entry = CatalogEntry(renamed, since: clock.wallMilliseconds)
-            if try await replaceCatalogEntry(entry, ifEpoch: current.epoch, deadline: deadline) {
-                try await finishRename(renamed, from: from, to: to, deadline: deadline)
+            if try await replaceCatalogEntry(entry, ifEpoch: current.epoch, context) {
+                try await finishRename(renamed, from: from, to: to, context)
                 return Router.done
             }
-            guard try await collection(to, fresh: true, deadline: deadline) == nil else {
+            guard try await collection(to, fresh: true, context) == nil else {
                 throw QueryError(.namespaceExists, "target namespace exists")
             }
-            try await retries.next(self, deadline: deadline)
+            try await retries.next(self, context)
         }
         throw QueryError(.namespaceNotFound, "Source collection \(from) does not exist")
     }
@@ -132,14 +132,14 @@ extension Router {
             filter.isEmpty ? nil : try Filter(parsing: filter)
         }
         let namesOnly = command.body.flag("nameOnly") ?? false
-        let entries = try await catalogEntries(database: command.database, deadline: command.deadline!)
-        let documents = try await apartIfMany(entries.count, deadline: command.deadline!) { () throws(QueryError) in
+        let entries = try await catalogEntries(database: command.database, command.context)
+        let documents = try await apartIfMany(entries.count, command.context) { () throws(QueryError) in
             try Router.listing(of: entries, matching: filter, namesOnly: namesOnly)
         }
         let size = try command.body.nested("cursor")?.count("batchSize")
         return try await firstReply(
             try cursor(over: documents, namespace: "\(command.database).$cmd.listCollections"),
-            batchSize: size.map { Int(clamping: $0) } ?? .max, isSingleBatch: false, deadline: command.deadline!)
+            batchSize: size.map { Int(clamping: $0) } ?? .max, isSingleBatch: false, command.context)
     }
 
     private static func listing(
@@ -188,7 +188,7 @@ extension Router {
         }
         // These are there without a collection of a client's.
         var collections: [String: [CollectionDescriptor]] = ["admin": [], "config": []]
-        for entry in try await catalogEntries(deadline: command.deadline!) where entry.isClients {
+        for entry in try await catalogEntries(command.context) where entry.isClients {
             collections[entry.descriptor.database, default: []].append(entry.descriptor)
         }
         var databases: [Value] = []
@@ -201,7 +201,7 @@ extension Router {
                 for descriptor in collections[name]! where !descriptor.isView {
                     let namespace = Namespace(trusted: descriptor.database, descriptor.name)
                     try await makeWay(since: &turnBegan)
-                    size += try await statistics(of: namespace, deadline: command.deadline!)?.size ?? 0
+                    size += try await statistics(of: namespace, command.context)?.size ?? 0
                 }
                 document.set("sizeOnDisk", .int64(size))
                 document.set("empty", .bool(false))

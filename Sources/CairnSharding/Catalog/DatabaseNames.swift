@@ -3,14 +3,14 @@ import CairnQuery
 
 extension Router {
     /// - Throws: code 13297 when the database is new, and there is one whose name differs in case only.
-    func checkCase(ofDatabase name: String, deadline: UInt64) async throws(QueryError) {
+    func checkCase(ofDatabase name: String, _ context: CommandContext) async throws(QueryError) {
         func database(matching patterns: [String]) async throws(QueryError) -> String? {
             let values = patterns.map { Value.regex(RegularExpression(pattern: BSONString($0), options: "")) }
             let body: Document = [
                 "filter": ["ns": ["$in": .array(BSONArray(values))]], "projection": ["db": 1], "hint": "ns_1",
                 "limit": 1, "singleBatch": true,
             ]
-            let reply = try await askCatalog(.find, CatalogCollections.collections, body: body, deadline: deadline)
+            let reply = try await askCatalog(.find, CatalogCollections.collections, body: body, context)
             return reply.documents.first?["db"]?.stringValue
         }
         // A name has no backslash, so it cannot end its quotation.

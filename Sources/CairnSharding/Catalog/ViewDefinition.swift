@@ -96,8 +96,8 @@ struct ResolvedView {
 extension Router {
     /// The view of that name; nil when it is a collection's, or nobody's.
     ///
-    /// What the router remembers as a collection may be a view by now: then ``collection(_:fresh:deadline:)`` finds out.
-    func view(_ namespace: Namespace, deadline: UInt64) async throws(QueryError) -> ResolvedView? {
+    /// What the router remembers as a collection may be a view by now: then ``collection(_:fresh:_:)`` finds out.
+    func view(_ namespace: Namespace, _ context: CommandContext) async throws(QueryError) -> ResolvedView? {
         if namespace.collection == ResolvedView.systemViews {
             return ResolvedView(namespace, on: namespace, pipeline: [], collation: nil)
         }
@@ -106,7 +106,7 @@ extension Router {
         var pipeline: [Document] = []
         var collation: Collation?
         for depth in 0...ViewGraph.depthMax {
-            let descriptor = try await catalogued(collection, deadline: deadline)
+            let descriptor = try await catalogued(collection, context)
             guard let descriptor, let definition = try ViewDefinition(descriptor) else {
                 if depth == 0 { return nil }
                 return ResolvedView(namespace, on: collection, pipeline: pipeline, collation: collation)
@@ -121,9 +121,9 @@ extension Router {
     }
 
     /// The documents of `system.views`.
-    func viewDocuments(of database: String, deadline: UInt64) async throws(QueryError) -> [Document] {
+    func viewDocuments(of database: String, _ context: CommandContext) async throws(QueryError) -> [Document] {
         var documents: [Document] = []
-        for entry in try await catalogEntries(database: database, deadline: deadline)
+        for entry in try await catalogEntries(database: database, context)
         where entry.state == .ready && entry.descriptor.isView {
             let options = entry.descriptor.options
             documents.append(options.prepending("_id", .string(BSONString(entry.descriptor.namespace))))

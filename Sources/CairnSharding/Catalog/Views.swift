@@ -23,23 +23,23 @@ extension Router {
             collation: try command.body.nested("collation").flatMap { (given) throws(QueryError) in
                 try Collation.parse(given)
             })
-        let deadline = command.deadline!
+        let context = command.context
         var retries = StaleRetries()
         while true {
-            if let existing = try await catalogued(namespace, fresh: true, deadline: deadline) {
+            if let existing = try await catalogued(namespace, fresh: true, context) {
                 guard existing.options == definition.options else {
                     throw QueryError(.namespaceExists, "Namespace \(namespace) already exists")
                 }
                 return Router.done
             }
-            try await check(definition, as: namespace, deadline: deadline)
+            try await check(definition, as: namespace, context)
             if try await createCollection(
-                namespace, options: definition.options, chunks: ShardMap.whole(in: Chunk.nobody), deadline: deadline)
+                namespace, options: definition.options, chunks: ShardMap.whole(in: Chunk.nobody), context)
                 != nil
             {
                 return Router.done
             }
-            try await retries.next(self, deadline: deadline)
+            try await retries.next(self, context)
         }
     }
 
@@ -50,35 +50,35 @@ extension Router {
             guard ["collMod", "viewOn", "pipeline", "comment"].contains(name) || Router.ignoredOptions.contains(name)
             else { throw QueryError(.invalidOptions, "option not supported on a view: \(name)") }
         }
-        let deadline = command.deadline!
+        let context = command.context
         let source = try viewSource(command.body, "collMod.viewOn")
         let pipeline = try command.body.list("pipeline")?.documents(of: "pipeline")
         var retries = StaleRetries()
-        while let current = try await catalogued(namespace, fresh: true, deadline: deadline) {
+        while let current = try await catalogued(namespace, fresh: true, context) {
             guard let former = try ViewDefinition(current) else {
                 throw QueryError(.invalidOptions, "option only supported on a view: viewOn")
             }
             let definition = try ViewDefinition(
                 source: source ?? former.source, pipeline: pipeline ?? former.pipeline, collation: former.collation)
             guard definition.options != current.options else { return Router.done }
-            try await check(definition, as: namespace, deadline: deadline)
+            try await check(definition, as: namespace, context)
             var changed = current
             changed.epoch += 1
             changed.options = definition.options
             let entry = CatalogEntry(changed, since: clock.wallMilliseconds)
-            if try await replaceCatalogEntry(entry, ifEpoch: current.epoch, deadline: deadline) { return Router.done }
-            try await retries.next(self, deadline: deadline)
+            if try await replaceCatalogEntry(entry, ifEpoch: current.epoch, context) { return Router.done }
+            try await retries.next(self, context)
         }
         throw QueryError(.namespaceNotFound, "ns does not exist: \(namespace)")
     }
 
     /// Takes a view out of the catalog, unless somebody changed it meanwhile.
-    func removeView(_ view: CollectionDescriptor, deadline: UInt64) async throws(QueryError) -> Bool {
+    func removeView(_ view: CollectionDescriptor, _ context: CommandContext) async throws(QueryError) -> Bool {
         let statement: Document = [
             "q": ["_id": .int64(Int64(view.id.rawValue)), "epoch": .int64(Int64(bitPattern: view.epoch))], "limit": 1,
         ]
         let reply = try await askCatalog(
-            .delete, CatalogCollections.collections, documents: [statement], deadline: deadline)
+            .delete, CatalogCollections.collections, documents: [statement], context)
         if let error = try firstWriteError(reply.body) { throw error }
         return try reply.body.integer("n") == 1
     }
@@ -91,11 +91,11 @@ extension Router {
 
     /// - Throws: what is wrong with the view beside those that there are.
     private func check(
-        _ definition: ViewDefinition, as namespace: Namespace, deadline: UInt64
+        _ definition: ViewDefinition, as namespace: Namespace, _ context: CommandContext
     ) async throws(QueryError) {
         _ = try Namespace(database: namespace.database, collection: definition.source)
         var references: [String: Set<String>] = [:]
-        for entry in try await catalogEntries(database: namespace.database, deadline: deadline)
+        for entry in try await catalogEntries(database: namespace.database, context)
         where entry.state == .ready {
             guard let view = try ViewDefinition(entry.descriptor) else { continue }
             references[entry.descriptor.name] = try view.references()

@@ -18,8 +18,8 @@ public struct ClientCommand: Sendable {
     /// When to give up, by ``RouterClock/nanoseconds``; nil means the router's usual time from now.
     public var deadline: UInt64?
 
-    /// When to give up work that goes forward for as long as it takes: what the client said itself; nil for never.
-    var limit: UInt64? { body["maxTimeMS"]?.isTruthy == true ? deadline : nil }
+    /// What holds while it is carried out; ``Router/run(_:)`` sets it.
+    var context = CommandContext.endless
 
     public init(
         name: String, database: String, body: Document, sequences: [(name: String, documents: [Document])] = [],
@@ -31,6 +31,15 @@ public struct ClientCommand: Sendable {
         self.sequences = sequences
         self.session = session
         self.deadline = deadline
+    }
+
+    /// A command that the router gives itself as a part of another.
+    init(
+        name: String, database: String, body: Document, sequences: [(name: String, documents: [Document])] = [],
+        _ context: CommandContext
+    ) {
+        self.init(name: name, database: database, body: body, sequences: sequences, deadline: context.deadline)
+        self.context = context
     }
 
     /// Reads name, `$db`, `lsid` and `txnNumber` out of an OP_MSG's body.

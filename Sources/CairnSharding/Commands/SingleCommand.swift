@@ -110,8 +110,8 @@ extension Router {
         _ command: ClientCommand, _ request: GroupRequest, of group: GroupID, _ descriptor: CollectionDescriptor,
         _ namespace: Namespace, _ cancellation: Cancellation?, _ completion: @escaping (SingleOutcome) -> Void
     ) {
-        let deadline = command.deadline ?? .max
-        let giveUp = caller.startNoting(Question(group, request, descriptor), deadline: deadline) {
+        let context = CommandContext(deadline: command.deadline ?? .max)
+        let giveUp = caller.startNoting(Question(group, request, descriptor), context) {
             [self] result, node in
             cancellation?.action = nil
             do throws(CommandFailure) {
@@ -121,7 +121,7 @@ extension Router {
                 switch error {
                 case .stale:
                     var again = command
-                    again.deadline = deadline
+                    again.deadline = context.deadline
                     completion(.startOver(again))
                 case .error(let error): completion(.reply(Router.errorReply(error)))
                 }
@@ -131,7 +131,7 @@ extension Router {
         if let giveUp { cancellation?.action = giveUp }
     }
 
-    /// A page of documents in an order, which one node gives for all groups; see ``readJointly(_:_:on:of:deadline:)``.
+    /// A page of documents in an order, which one node gives for all groups; see ``readJointly(_:_:on:of:_:)``.
     private func beginJointFind(
         _ command: ClientCommand, _ arguments: SingleArguments, _ namespace: Namespace,
         _ descriptor: CollectionDescriptor, _ cancellation: Cancellation?,
@@ -147,8 +147,8 @@ extension Router {
         whole.isSingleBatch = false
         let body = whole.groupBody(isMerged: false, withoutProjection: false)
         guard let question = jointQuestion(.find, body, on: descriptor.groups, of: descriptor) else { return false }
-        let deadline = command.deadline ?? .max
-        let giveUp = caller.startNoting(question, deadline: jointDeadline(deadline)) { [self] result, _ in
+        let context = CommandContext(deadline: command.deadline ?? .max)
+        let giveUp = caller.startNoting(question, jointStep(of: context)) { [self] result, _ in
             cancellation?.action = nil
             do throws(CommandFailure) {
                 if let reply = try wholeReply(result, to: question) {
@@ -160,7 +160,7 @@ extension Router {
                 if case .error(let error) = error { return completion(.reply(Router.errorReply(error))) }
             }
             var again = command
-            again.deadline = deadline
+            again.deadline = context.deadline
             completion(.startOver(again))
         }
         if let giveUp { cancellation?.action = giveUp }
@@ -227,13 +227,13 @@ extension Router {
         reply: @escaping (GroupReply) throws(CommandFailure) -> Document
     ) {
         let stamp = command.session ?? command.routersStamp ?? caller.takeSession()
-        let deadline = command.deadline ?? clock.nanoseconds + options.commandNanoseconds
+        let context = command.deadline.map { CommandContext(deadline: $0) } ?? ownStep
         var request = request
         request.session = stamp
         request.statementIDs = [0]
         // Chunks cover every slot, an invariant of descriptors.
         let group = Targeting.group(of: id, in: descriptor)
-        caller.start(Question(group, request, descriptor), deadline: deadline) { [self] result in
+        caller.start(Question(group, request, descriptor), context) { [self] result in
             let outcome: SingleOutcome
             do throws(CommandFailure) {
                 outcome = .reply(try reply(result.reply()))
@@ -241,7 +241,7 @@ extension Router {
                 switch error {
                 case .stale:
                     var again = command
-                    again.deadline = deadline
+                    again.deadline = context.deadline
                     if command.session == nil { again.routersStamp = stamp }
                     return completion(.startOver(again))
                 case .error(let error):

@@ -7,7 +7,7 @@ extension Router {
     ///
     /// - Throws: what `work` throws; code 50 when it does not end in time, 11601 when the command is cancelled.
     func apart<Value: Sendable>(
-        deadline: UInt64, _ work: @escaping @Sendable () throws(QueryError) -> Value
+        _ context: CommandContext, _ work: @escaping @Sendable () throws(QueryError) -> Value
     ) async throws(QueryError) -> Value {
         let interruption = Interruption()
         let memory = options.queryMemory
@@ -17,7 +17,9 @@ extension Router {
             return await withCheckedContinuation { continuation in
                 workers.runLong(
                     {
-                        let meter = WorkMeter(memory: memory, interruption: interruption) { clock() >= deadline }
+                        let meter = WorkMeter(memory: memory, interruption: interruption) {
+                            clock() >= context.deadline
+                        }
                         return Self.outcome(of: work, meter)
                     },
                     then: { continuation.resume(returning: $0) })
@@ -34,25 +36,25 @@ extension Router {
     ) async throws(QueryError) -> Value {
         let count =
             command.sequences.first { $0.name == field }?.documents.count ?? command.body[field]?.asArray?.count ?? 0
-        return try await apartIfMany(count, deadline: command.deadline ?? .max, work)
+        return try await apartIfMany(count, command.context, work)
     }
 
     /// Does something for each of `count` statements or documents: on another thread when there are many.
     func apartIfMany<Value: Sendable>(
-        _ count: Int, deadline: UInt64 = .max, _ work: @escaping @Sendable () throws(QueryError) -> Value
+        _ count: Int, _ context: CommandContext = .endless, _ work: @escaping @Sendable () throws(QueryError) -> Value
     ) async throws(QueryError) -> Value {
         guard count > Int(GroupRequest.statementsOfPart) else { return try work() }
-        return try await apart(deadline: deadline, work)
+        return try await apart(context, work)
     }
 
     /// Does something where the command stands, and begins anew on another thread when that takes more than a millisecond or so.
     func hereOrApart<Value: Sendable>(
-        deadline: UInt64, _ work: @escaping @Sendable () throws(QueryError) -> Value
+        _ context: CommandContext, _ work: @escaping @Sendable () throws(QueryError) -> Value
     ) async throws(QueryError) -> Value {
         let meter = WorkMeter(steps: options.stepsAtOnce)
         let result = Self.outcome(of: work, meter)
         guard meter.isSpent else { return try result.get() }
-        return try await apart(deadline: deadline, work)
+        return try await apart(context, work)
     }
 
     private static func outcome<Value>(
@@ -69,25 +71,25 @@ extension Router {
 
     /// The groups that can hold documents which match a filter, as ``Targeting`` finds them.
     func targets(
-        for filter: Document, in descriptor: CollectionDescriptor, _ collation: Collation?, deadline: UInt64
+        for filter: Document, in descriptor: CollectionDescriptor, _ collation: Collation?, _ context: CommandContext
     ) async throws(QueryError) -> Targets {
         guard filter.byteCount > options.argumentBytesAtOnce else {
             return try Targeting.targets(for: filter, in: descriptor, collation)
         }
-        return try await apart(deadline: deadline) { () throws(QueryError) in
+        return try await apart(context) { () throws(QueryError) in
             try Targeting.targets(for: filter, in: descriptor, collation)
         }
     }
 
     /// The one group that can hold the document which a filter names by its `_id`, if it does.
     func group(
-        for filter: Document, in descriptor: CollectionDescriptor, _ collation: Collation?, deadline: UInt64
+        for filter: Document, in descriptor: CollectionDescriptor, _ collation: Collation?, _ context: CommandContext
     ) async throws(QueryError) -> GroupID? {
         let id: Value?
         if filter.byteCount <= options.argumentBytesAtOnce {
             id = try Targeting.id(in: filter, collation)
         } else {
-            id = try await apart(deadline: deadline) { () throws(QueryError) in
+            id = try await apart(context) { () throws(QueryError) in
                 try Targeting.id(in: filter, collation)
             }
         }

@@ -39,7 +39,7 @@ extension Router {
         }
         let batch: [Document]
         do throws(QueryError) {
-            batch = try await cursor.nextBatch(batchSize, deadline: command.deadline!)
+            batch = try await cursor.nextBatch(batchSize, command.context)
         } catch {
             _ = cursors.remove(id)
             closeAtGroups(cursor)

@@ -141,7 +141,7 @@ final class RouterCursor {
     /// Gathers the next documents.
     ///
     /// - Parameter batchSize: at most so many; nil for as many as a reply holds.
-    func nextBatch(_ batchSize: Int?, deadline: UInt64) async throws(QueryError) -> [Document] {
+    func nextBatch(_ batchSize: Int?, _ context: CommandContext) async throws(QueryError) -> [Document] {
         if let tail { return try await tail.nextBatch(batchSize) }
         var batch: [Document] = []
         var bytes = 0
@@ -151,7 +151,7 @@ final class RouterCursor {
             let wanted = batchSize.map { $0 - batch.count }
             let next =
                 if let ready = try nextAtHand() { ready } else {
-                    try await nextDocument(wanted: wanted, deadline: deadline)
+                    try await nextDocument(wanted: wanted, context)
                 }
             guard let document = next else { break }
             // What a stage asks for may be larger than what a client can be given.
@@ -177,26 +177,26 @@ final class RouterCursor {
         try await router.makeWay(since: &turnBegan)
     }
 
-    private func nextDocument(wanted: Int?, deadline: UInt64) async throws(QueryError) -> Document? {
+    private func nextDocument(wanted: Int?, _ context: CommandContext) async throws(QueryError) -> Document? {
         if let document = heldBack {
             heldBack = nil
             return document
         }
-        guard let executor else { return try await nextMerged(wanted: wanted, deadline: deadline) }
+        guard let executor else { return try await nextMerged(wanted: wanted, context) }
         while made.isEmpty, wants != .nothing {
             try await router.makeWay(since: &turnBegan)
             let input: MergeExecution.Input
             switch wants {
             case .turn, .nothing: input = .none
-            case .documents: input = try await nextInput(deadline: deadline)
-            case .foreign(let question): input = try await answer(question, deadline: deadline)
+            case .documents: input = try await nextInput(context)
+            case .foreign(let question): input = try await answer(question, context)
             }
             // A client's batch, and no more than that, so that nobody waits for what may never be asked for.
             let most = min(wanted ?? 1000, 1000)
             let brief = try executor.advanceBriefly(input, most: most, steps: router.options.stepsAtOnce)
             let step =
                 if let brief { brief } else {
-                    try await router.apart(deadline: deadline) { () throws(QueryError) in
+                    try await router.apart(context) { () throws(QueryError) in
                         try executor.advance(input, most: most)
                     }
                 }
@@ -208,11 +208,11 @@ final class RouterCursor {
     }
 
     /// Some documents of the streams for the executor.
-    private func nextInput(deadline: UInt64) async throws(QueryError) -> MergeExecution.Input {
-        guard let first = try await nextMerged(wanted: nil, deadline: deadline) else { return .end }
+    private func nextInput(_ context: CommandContext) async throws(QueryError) -> MergeExecution.Input {
+        guard let first = try await nextMerged(wanted: nil, context) else { return .end }
         var documents = [first]
         while documents.count < 1000, streams.contains(where: { !$0.buffer.isEmpty }),
-            let document = try await nextMerged(wanted: nil, deadline: deadline)
+            let document = try await nextMerged(wanted: nil, context)
         {
             documents.append(document)
         }
@@ -221,21 +221,21 @@ final class RouterCursor {
 
     /// Gets a stage what it needs of another collection: a piece where it takes pieces, else everything.
     private func answer(
-        _ question: MergeExecution.Question, deadline: UInt64
+        _ question: MergeExecution.Question, _ context: CommandContext
     ) async throws(QueryError) -> MergeExecution.Input {
         guard question.takesPieces else {
             let documents = try await router.documents(
-                for: question, in: database, depth: depth + 1, deadline: deadline)
+                for: question, in: database, depth: depth + 1, context)
             return .answer(documents ?? [], isComplete: documents != nil)
         }
         let cursor: RouterCursor
         if let open = foreign.first(where: { $0.number == question.number }) {
             cursor = open.cursor
         } else {
-            cursor = try await router.cursor(for: question, in: database, depth: depth + 1, deadline: deadline)
+            cursor = try await router.cursor(for: question, in: database, depth: depth + 1, context)
             foreign.append(ForeignCursor(number: question.number, cursor: cursor))
         }
-        let piece = try await cursor.nextBatch(1000, deadline: deadline)
+        let piece = try await cursor.nextBatch(1000, context)
         let isComplete = piece.isEmpty || cursor.isFinished
         if isComplete { closeForeign { $0.number == question.number } }
         return .answer(piece, isComplete: isComplete)
@@ -247,10 +247,10 @@ final class RouterCursor {
     }
 
     /// The next document of the streams.
-    private func nextMerged(wanted: Int?, deadline: UInt64) async throws(QueryError) -> Document? {
+    private func nextMerged(wanted: Int?, _ context: CommandContext) async throws(QueryError) -> Document? {
         while remaining != 0 {
             try await makeWay()
-            guard let stream = try await nextStream(wanted: wanted, deadline: deadline) else { return nil }
+            guard let stream = try await nextStream(wanted: wanted, context) else { return nil }
             if let document = try take(from: stream) { return document }
         }
         return nil
@@ -285,11 +285,11 @@ final class RouterCursor {
     }
 
     /// The stream whose first document comes next; nil when all are at their end.
-    private func nextStream(wanted: Int?, deadline: UInt64) async throws(QueryError) -> Int? {
+    private func nextStream(wanted: Int?, _ context: CommandContext) async throws(QueryError) -> Int? {
         guard order != nil else {
             if let index = streams.firstIndex(where: { !$0.buffer.isEmpty }) { return index }
             while let index = streams.firstIndex(where: { !$0.isExhausted }) {
-                try await fill([index], wanted: wanted, deadline: deadline)
+                try await fill([index], wanted: wanted, context)
                 if !streams[index].buffer.isEmpty { return index }
             }
             return nil
@@ -298,7 +298,7 @@ final class RouterCursor {
         while true {
             let hungry = streams.indices.filter { streams[$0].buffer.isEmpty && !streams[$0].isExhausted }
             if hungry.isEmpty { break }
-            try await fill(hungry, wanted: wanted, deadline: deadline)
+            try await fill(hungry, wanted: wanted, context)
         }
         return try smallestStream()
     }
@@ -316,11 +316,11 @@ final class RouterCursor {
     }
 
     /// Asks the groups of some streams for their next batches.
-    private func fill(_ indexes: [Int], wanted: Int?, deadline: UInt64) async throws(QueryError) {
+    private func fill(_ indexes: [Int], wanted: Int?, _ context: CommandContext) async throws(QueryError) {
         let resting = indexes.filter { streams[$0].laidDown != nil }
         guard resting.isEmpty else {
             for index in resting {
-                let piece = try await streams[index].laidDown!.takePiece(by: router, deadline: deadline)
+                let piece = try await streams[index].laidDown!.takePiece(by: router, context)
                 if piece.isEmpty { streams[index].laidDown = nil }
                 streams[index].buffer = piece[...]
             }
@@ -336,7 +336,7 @@ final class RouterCursor {
                     body: ["cursor": .int64(streams[index].cursor), "batchSize": .int32(Int32(size))]),
                 at: streams[index].node)
         }
-        for (index, result) in zip(indexes, await router.caller.ask(questions, deadline: deadline)) {
+        for (index, result) in zip(indexes, await router.caller.ask(questions, context)) {
             switch result {
             case .success(let reply):
                 streams[index].cursor = reply.openCursor
@@ -377,7 +377,7 @@ extension RouterCursor {
             streams[index].keys = []
         }
         if let executor {
-            try await router.apart(deadline: .max) { () throws(QueryError) in try executor.rest(in: store) }
+            try await router.apart(.endless) { () throws(QueryError) in try executor.rest(in: store) }
         }
         let next = (heldBack.map { [$0] } ?? []) + made
         guard !next.isEmpty, let documents = try await RestingDocuments.make(of: next[...], in: store, by: router)
@@ -394,7 +394,7 @@ extension RouterCursor {
         guard let (documents, hasHeldBack) = laidDown else { return }
         var next: [Document] = []
         while true {
-            let piece = try await documents.takePiece(by: router, deadline: .max)
+            let piece = try await documents.takePiece(by: router, .endless)
             if piece.isEmpty { break }
             next += piece
         }
@@ -414,15 +414,15 @@ final class RestingDocuments: Sendable {
     static func make(
         of documents: ArraySlice<Document>, in store: any SpillStore, by router: Router
     ) async throws(QueryError) -> RestingDocuments? {
-        try await router.apart(deadline: .max) { () throws(QueryError) -> RestingDocuments? in
+        try await router.apart(.endless) { () throws(QueryError) -> RestingDocuments? in
             guard let documents = LaidDownDocuments(documents, in: store) else { return nil }
             return RestingDocuments(documents)
         }
     }
 
     /// The next documents; none at the end.
-    func takePiece(by router: Router, deadline: UInt64) async throws(QueryError) -> [Document] {
-        try await router.apart(deadline: deadline) { [self] () throws(QueryError) in
+    func takePiece(by router: Router, _ context: CommandContext) async throws(QueryError) -> [Document] {
+        try await router.apart(context) { [self] () throws(QueryError) in
             // A mutex hands errors on without their type.
             try documents.withLock { documents in
                 Result { () throws(QueryError) in try documents.takePiece() }
@@ -456,11 +456,11 @@ extension GroupReply {
 extension Router {
     /// Gives out a cursor's first batch, and keeps the cursor if there is more to come.
     func firstReply(
-        _ cursor: RouterCursor, batchSize: Int, isSingleBatch: Bool, deadline: UInt64
+        _ cursor: RouterCursor, batchSize: Int, isSingleBatch: Bool, _ context: CommandContext
     ) async throws(QueryError) -> Document {
         let batch: [Document]
         do throws(QueryError) {
-            batch = batchSize == 0 ? [] : try await cursor.nextBatch(batchSize, deadline: deadline)
+            batch = batchSize == 0 ? [] : try await cursor.nextBatch(batchSize, context)
         } catch {
             closeAtGroups(cursor)
             throw error
@@ -508,7 +508,7 @@ extension Router {
         guard batch[...].byteCount > Self.bytesCopiedAtOnce else {
             return Router.cursorReply(id: id, namespace: namespace, batch: batch, isFirst: isFirst)
         }
-        return try await apart(deadline: .max) { () throws(QueryError) in
+        return try await apart(.endless) { () throws(QueryError) in
             Router.cursorReply(id: id, namespace: namespace, batch: batch, isFirst: isFirst)
         }
     }

@@ -38,17 +38,18 @@ final class TailReading {
             let now = router.clock.nanoseconds
             let batch = try await read(
                 size, patience: min(end - min(end, now), Self.waitNanosecondsMax),
-                deadline: now + router.options.commandNanoseconds)
+                router.ownStep)
             if !batch.isEmpty || isFinished || router.clock.nanoseconds >= end { return batch }
             if Task.isCancelled { throw QueryError(.interrupted, "operation was interrupted: its client is gone") }
         }
     }
 
-    private func read(_ size: Int?, patience: UInt64, deadline: UInt64) async throws(QueryError) -> [Document] {
+    private func read(_ size: Int?, patience: UInt64, _ context: CommandContext) async throws(QueryError) -> [Document]
+    {
         var retries = StaleRetries()
         var isFresh = false
         while true {
-            guard let descriptor = try await router.collection(namespace, fresh: isFresh, deadline: deadline),
+            guard let descriptor = try await router.collection(namespace, fresh: isFresh, context),
                 descriptor.id == collection, let group = descriptor.groups.first
             else {
                 isFinished = true
@@ -58,10 +59,10 @@ final class TailReading {
                 .find, collection: descriptor.id, epoch: descriptor.epoch, body: body(size, patience))
             do throws(CommandFailure) {
                 return try note(
-                    try await router.caller.ask(Question(group, request, descriptor), deadline: deadline).reply())
+                    try await router.caller.ask(Question(group, request, descriptor), context).reply())
             } catch {
                 guard case .stale = error else { throw error.queryError }
-                try await retries.next(router, deadline: deadline)
+                try await retries.next(router, context)
                 isFresh = true
             }
         }

@@ -8,8 +8,8 @@ extension Router {
     ///
     /// - Parameter collations: those that are about to be stored.
     /// - Throws: code 117 when a node of an earlier build might not be able to read one of them.
-    func sharedRules(storing collations: [Document], deadline: UInt64) async throws(QueryError) -> String? {
-        let reply = try await askCatalog(.members, CatalogCollections.collections, deadline: deadline)
+    func sharedRules(storing collations: [Document], _ context: CommandContext) async throws(QueryError) -> String? {
+        let reply = try await askCatalog(.members, CatalogCollections.collections, context)
         if let version = reply.body["rules"]?.stringValue { return version }
         for given in collations {
             guard let collation = try Collation.parse(given), collation.former == nil else { continue }
@@ -25,18 +25,18 @@ extension Router {
     public func rebuild(_ outdated: [IndexID], of collection: CollectionDescriptor) async throws(QueryError) {
         let namespace = Namespace(trusted: collection.database, collection.name)
         func change(_ step: (inout CollectionDescriptor) -> Void) async throws(QueryError) -> CollectionDescriptor {
-            let deadline = clock.nanoseconds + options.commandNanoseconds
-            guard let entry = try await settledEntry(namespace, deadline: deadline), entry.state == .ready else {
+            let context = ownStep
+            guard let entry = try await settledEntry(namespace, context), entry.state == .ready else {
                 throw QueryError(.conflictingOperationInProgress, "\(namespace) is being copied or dropped")
             }
-            let (descriptor, isChanged) = try await changeCollection(namespace, deadline: deadline) {
+            let (descriptor, isChanged) = try await changeCollection(namespace, context) {
                 (current) throws(QueryError) in
                 var new = current
                 if current.id == collection.id { step(&new) }
                 return new == current ? nil : new
             }
             // Whoever made the change may have died before the groups heard of it.
-            if !isChanged { try await install(descriptor, deadline: deadline) }
+            if !isChanged { try await install(descriptor, context) }
             return descriptor
         }
         var descriptor = try await change {

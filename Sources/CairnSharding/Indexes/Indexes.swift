@@ -9,13 +9,13 @@ import CairnQuery
 /// again finishes what a former one began.
 ///
 /// A unique index can only be kept by one group. A collection that is spread gathers in one when such an index is asked for: a copy
-/// that has the index takes its place (``replaceByCopy(_:until:shape:)``).
+/// that has the index takes its place (``replaceByCopy(_:for:shape:)``).
 extension Router {
     /// `createIndexes`.
     func createIndexes(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
         try refuseCatalogWrite(namespace)
-        let deadline = command.deadline!
+        let context = command.context
         guard let specifications = try command.body.list("indexes")?.documents(of: "indexes"), !specifications.isEmpty
         else { throw QueryError(.badValue, "Must specify at least one index to create") }
         var wanted: [IndexDescriptor] = []
@@ -24,26 +24,26 @@ extension Router {
             if let index = try IndexSpecification(given, ignoresUnknown: ignoresUnknown).descriptor {
                 wanted.append(index)
             } else if let asked = try given.givenCollation(), let collation = try Collation.parse(asked),
-                try await collection(namespace, fresh: true, deadline: deadline)?.collation(asGiven: nil) != collation
+                try await collection(namespace, fresh: true, context)?.collation(asGiven: nil) != collation
             {
                 throw QueryError(.badValue, "The _id index must have the same collation as the collection.")
             }
         }
-        let rules = try await sharedRules(storing: wanted.compactMap(\.collation), deadline: deadline)
+        let rules = try await sharedRules(storing: wanted.compactMap(\.collation), context)
         let needsOneGroup = wanted.contains(where: \.needsOneGroup)
 
         var createdCollection = false
-        while try await collection(namespace, fresh: true, deadline: deadline) == nil {
-            if try await createCollection(namespace, placement: needsOneGroup ? .single : .spread, deadline: deadline)
+        while try await collection(namespace, fresh: true, context) == nil {
+            if try await createCollection(namespace, placement: needsOneGroup ? .single : .spread, context)
                 != nil
             {
                 createdCollection = true
             }
         }
-        let (before, descriptor, indexes) = try await declare(wanted, rules, in: namespace, until: command.limit)
+        let (before, descriptor, indexes) = try await declare(wanted, rules, in: namespace, for: command.context)
         // Also when nothing changed: a former command may have been cut short before its groups were told. What went before may
         // have taken its time.
-        try await install(descriptor, deadline: command.limit ?? clock.nanoseconds + options.commandNanoseconds)
+        try await install(descriptor, step(of: command.context))
         let new = Set(indexes.map(\.id).filter { $0.rawValue + UInt16(wanted.count) >= descriptor.nextIndexID })
         for index in indexes { try await build(index, of: descriptor, namespace, new: new) }
         var reply: Document = [
@@ -62,14 +62,14 @@ extension Router {
     ///
     /// - Returns: how many indexes there were, and those that are wanted as they are now. After a copy they are filled already.
     private func declare(
-        _ wanted: [IndexDescriptor], _ rules: String?, in namespace: Namespace, until limit: UInt64?
+        _ wanted: [IndexDescriptor], _ rules: String?, in namespace: Namespace, for command: CommandContext
     ) async throws(QueryError) -> (before: Int, CollectionDescriptor, [IndexDescriptor]) {
         var before = 0
         var isCopied = false
         var indexes: [IndexDescriptor] = []
         var retries = StaleRetries()
         while true {
-            try await replaceByCopy(namespace, until: limit) { (current) throws(QueryError) in
+            try await replaceByCopy(namespace, for: command) { (current) throws(QueryError) in
                 let planned = try Router.adding(wanted, rules, to: current)
                 guard planned.needsOneGroup else { return nil }
                 before = current.clientIndexes.count + 1
@@ -77,9 +77,9 @@ extension Router {
                 return CopyShape(
                     options: current.options, indexes: planned.descriptor.indexes, keepsIdentity: true)
             }
-            let deadline = limit ?? clock.nanoseconds + options.commandNanoseconds
+            let context = step(of: command)
             do throws(QueryError) {
-                let (descriptor, _) = try await changeCollection(namespace, deadline: deadline) {
+                let (descriptor, _) = try await changeCollection(namespace, context) {
                     (current) throws(QueryError) in
                     if !isCopied { before = current.clientIndexes.count + 1 }
                     let planned = try Router.adding(wanted, rules, to: current)
@@ -91,7 +91,7 @@ extension Router {
                 }
                 return (before, descriptor, indexes)
             } catch  where error.code == .conflictingOperationInProgress {
-                try await retries.next(self, deadline: deadline)
+                try await retries.next(self, context)
             }
         }
     }
@@ -131,8 +131,8 @@ extension Router {
             try await fill(index, of: descriptor)
         } catch  where error.code != .hostUnreachable && error.code != .namespaceNotFound {
             if new.contains(index.id) {
-                let deadline = clock.nanoseconds + options.commandNanoseconds
-                _ = try await changeCollection(namespace, deadline: deadline) { (current) throws(QueryError) in
+                let context = ownStep
+                _ = try await changeCollection(namespace, context) { (current) throws(QueryError) in
                     guard current.id == descriptor.id, current.indexes.contains(where: { new.contains($0.id) }) else {
                         return nil
                     }
@@ -155,7 +155,7 @@ extension Router {
         var newest = descriptor
         var retries = StaleRetries()
         while !unfinished.isEmpty {
-            let deadline = clock.nanoseconds + options.commandNanoseconds
+            let context = ownStep
             let questions = unfinished.map { group, resume in
                 var body: Document = ["index": .int32(Int32(index.id.rawValue))]
                 if let resume { body.set("resume", resume) }
@@ -163,10 +163,10 @@ extension Router {
                     group, GroupRequest(.buildIndex, collection: descriptor.id, epoch: epoch, body: body),
                     newest)
             }
-            if Task.isCancelled { throw Router.interrupted }
+            try context.checkInterruption()
             var next: [(group: GroupID, resume: Value?)] = []
             var isStale = false
-            for ((group, resume), result) in zip(unfinished, await caller.ask(questions, deadline: deadline)) {
+            for ((group, resume), result) in zip(unfinished, await caller.ask(questions, context)) {
                 do throws(CommandFailure) {
                     let reply = try result.reply()
                     indexBuilds.note(reply.body, of: group, build)
@@ -180,8 +180,8 @@ extension Router {
             unfinished = next
             guard isStale else { continue }
             // Another change of the collection; go on under its epoch, if the index is still wanted.
-            try await retries.next(self, deadline: deadline)
-            guard let current = try await collection(namespace, fresh: true, deadline: deadline),
+            try await retries.next(self, context)
+            guard let current = try await collection(namespace, fresh: true, context),
                 current.uuid == descriptor.uuid,
                 current.indexes.contains(where: { $0.id == index.id })
             else { throw QueryError(.indexBuildAborted, "the index was dropped while it was built") }
@@ -197,7 +197,7 @@ extension Router {
     /// `listIndexes`.
     func listIndexes(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
-        guard let descriptor = try await collection(namespace, fresh: true, deadline: command.deadline!) else {
+        guard let descriptor = try await collection(namespace, fresh: true, command.context) else {
             throw QueryError(.namespaceNotFound, "ns does not exist: \(namespace)")
         }
         var documents = [Router.idIndex(of: descriptor)]
@@ -207,7 +207,7 @@ extension Router {
         let size = try command.body.nested("cursor")?.count("batchSize")
         return try await firstReply(
             try cursor(over: documents, namespace: namespace.description),
-            batchSize: size.map { Int(clamping: $0) } ?? .max, isSingleBatch: false, deadline: command.deadline!)
+            batchSize: size.map { Int(clamping: $0) } ?? .max, isSingleBatch: false, command.context)
     }
 
     /// An index as `createIndexes` would be told to make it.
@@ -231,7 +231,7 @@ extension Router {
             throw QueryError(.missingRequiredField, "BSON field 'dropIndexes.index' is missing but a required field")
         }
         var before = 0
-        _ = try await changeCollection(namespace, deadline: command.deadline!) { (current) throws(QueryError) in
+        _ = try await changeCollection(namespace, command.context) { (current) throws(QueryError) in
             before = current.clientIndexes.count + 1
             let doomed = try Router.indexes(selector, in: current)
             guard !doomed.isEmpty else { return nil }

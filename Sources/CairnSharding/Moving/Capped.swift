@@ -16,18 +16,18 @@ extension Router {
         let target = try Namespace(database: command.database, collection: name)
         try refuseCatalogWrite(target)
         let size = try cappedSize(command)
-        guard try await collection(source, fresh: true, deadline: command.deadline!) != nil else {
+        guard try await collection(source, fresh: true, command.context) != nil else {
             throw QueryError(.namespaceNotFound, "cloneCollectionAsCapped source \(source) does not exist")
         }
         let limits = CappedLimits(bytes: size)
-        guard try await createCapped(target, limits, deadline: command.deadline!) != nil else {
+        guard try await createCapped(target, limits, command.context) != nil else {
             throw QueryError(
                 .namespaceExists, "cloneCollectionAsCapped failed - destination collection \(target) already exists")
         }
         do throws(QueryError) {
             try await copy(source, into: target)
         } catch {
-            _ = try? await dropCollection(target, deadline: clock.nanoseconds + options.commandNanoseconds)
+            _ = try? await dropCollection(target, ownStep)
             throw error
         }
         return Router.done
@@ -38,7 +38,7 @@ extension Router {
         let source = try namespace(of: command)
         try refuseCatalogWrite(source)
         let options = try cappedOptions(CappedLimits(bytes: try cappedSize(command)))
-        try await replaceByCopy(source, until: command.limit) { (_) throws(QueryError) in
+        try await replaceByCopy(source, for: command.context) { (_) throws(QueryError) in
             CopyShape(options: options.document, indexes: [], keepsIdentity: false, keepsOrder: true)
         }
         return Router.done
@@ -57,12 +57,12 @@ extension Router {
     }
 
     private func createCapped(
-        _ namespace: Namespace, _ limits: CappedLimits, deadline: UInt64
+        _ namespace: Namespace, _ limits: CappedLimits, _ context: CommandContext
     ) async throws(QueryError) -> CollectionDescriptor? {
-        if try await catalogued(namespace, fresh: true, deadline: deadline) != nil { return nil }
+        if try await catalogued(namespace, fresh: true, context) != nil { return nil }
         let options = try cappedOptions(limits)
         return try await createCollection(
-            namespace, options: options.document, placement: options.placement, deadline: deadline)
+            namespace, options: options.document, placement: options.placement, context)
     }
 
     /// Copies all documents in their order, as far as they fit.
@@ -70,11 +70,11 @@ extension Router {
         let arguments = AggregateArguments(stages: [], batchSize: 1000)
         let pipeline = try parse(arguments, [])
         let cursor = try await open(
-            pipeline, arguments, over: source, deadline: clock.nanoseconds + options.commandNanoseconds)
+            pipeline, arguments, over: source, ownStep)
         do throws(QueryError) {
             while !cursor.isFinished {
                 let batch = try await cursor.nextBatch(
-                    1000, deadline: clock.nanoseconds + options.commandNanoseconds)
+                    1000, ownStep)
                 if batch.isEmpty { break }
                 let reply = try await insert(
                     ClientCommand(
@@ -84,7 +84,7 @@ extension Router {
                             "bypassEmptyTsReplacement": true,
                         ],
                         sequences: [("documents", batch)],
-                        deadline: clock.nanoseconds + options.commandNanoseconds))
+                        ownStep))
                 if let error = try firstWriteError(reply) { throw error }
             }
         } catch {

@@ -27,32 +27,32 @@ struct CopyShape {
 /// spread: then the original stays until no cursor can be left.
 extension Router {
     /// - Parameters:
-    ///   - limit: when to give up; nil for as long as it takes.
+    ///   - command: only its client's limit ends the copy.
     ///   - shape: says of the newest descriptor what the copy is to be like, nil when there is no need for one. It may be called
     ///     several times.
     /// - Throws: `DuplicateKey` (11000) when documents have what a unique index of the copy forbids.
     func replaceByCopy(
-        _ namespace: Namespace, until limit: UInt64?,
+        _ namespace: Namespace, for command: CommandContext,
         shape: (CollectionDescriptor) throws(QueryError) -> CopyShape?
     ) async throws(QueryError) {
         var tries = 0
         var retries = StaleRetries()
         while true {
-            try await awaitCopying(of: namespace, until: limit)
-            let deadline = limit ?? clock.nanoseconds + options.commandNanoseconds
-            guard let current = try await changeable(namespace, deadline: deadline) else {
+            try await awaitCopying(of: namespace, for: command)
+            let context = step(of: command)
+            guard let current = try await changeable(namespace, context) else {
                 throw QueryError(.namespaceNotFound, "source collection \(namespace) does not exist")
             }
             guard let wanted = try shape(current) else { return }
             var entry = CatalogEntry(current, since: clock.wallMilliseconds)
             if !wanted.yields {
-                guard let begun = try await beginCopying(current, deadline: deadline) else {
-                    try await retries.next(self, deadline: deadline)
+                guard let begun = try await beginCopying(current, context) else {
+                    try await retries.next(self, context)
                     continue
                 }
                 entry = begun
             }
-            let copying = CollectionCopying(router: self, original: entry, shape: wanted, limit: limit)
+            let copying = CollectionCopying(router: self, original: entry, shape: wanted, for: command)
             do throws(QueryError) {
                 return try await copying.run()
             } catch  where !wanted.yields && Router.isWorthAnotherCopy(error) && tries < Router.copiesMax {
@@ -80,22 +80,22 @@ private final class CollectionCopying {
 
     private let router: Router
     private let shape: CopyShape
-    private let limit: UInt64?
+    private let command: CommandContext
     private let lease: CatalogLease
     /// As the catalog has it by now.
     private var original: CatalogEntry
 
-    init(router: Router, original: CatalogEntry, shape: CopyShape, limit: UInt64?) {
+    init(router: Router, original: CatalogEntry, shape: CopyShape, for command: CommandContext) {
         self.router = router
         self.original = original
         self.shape = shape
-        self.limit = limit
+        self.command = command
         lease = CatalogLease(router)
         if !shape.yields { lease.hold(original) }
     }
 
     /// Each step has a command's time, unless the client has set a limit.
-    private var deadline: UInt64 { limit ?? router.clock.nanoseconds + router.options.commandNanoseconds }
+    private var context: CommandContext { router.step(of: command) }
     private var now: Int64 { router.clock.wallMilliseconds }
 
     func run() async throws(QueryError) {
@@ -108,7 +108,7 @@ private final class CollectionCopying {
                 let copy = try await router.createCollection(
                     temporary, options: shape.options, indexes: shape.indexes,
                     placement: shape.isSpread ? .spread : .single, chunks: shape.isSpread ? router.spreadChunks : nil,
-                    state: .filling, deadline: deadline)
+                    state: .filling, context)
             else { throw QueryError(.namespaceExists, "Collection \(temporary) already exists.") }
             lease.hold(CatalogEntry(copy, state: .filling, since: now))
             try await fill(copy, temporary)
@@ -122,25 +122,25 @@ private final class CollectionCopying {
     private func fill(_ copy: CollectionDescriptor, _ temporary: Namespace) async throws(QueryError) {
         let source = Namespace(trusted: original.descriptor.database, original.descriptor.name)
         let transfer = CopyTransfer(
-            router: router, from: original.descriptor, to: copy, withDocuments: !shape.keepsOrder, limit: limit)
+            router: router, from: original.descriptor, to: copy, withDocuments: !shape.keepsOrder, for: command)
         defer { transfer.end() }
         let keepsUp = try await transfer.follow()
         if shape.yields, !keepsUp {
             throw QueryError(
                 .conflictingOperationInProgress, "\(source) is written to faster than it can be copied")
         }
-        original = try await router.seal(original, deadline: deadline)
+        original = try await router.seal(original, context)
         lease.hold(original)
-        try await router.install(original.descriptor, yields: shape.yields, deadline: deadline)
+        try await router.install(original.descriptor, yields: shape.yields, context)
         if shape.keepsOrder { try await router.copy(source, into: temporary) }
         try await transfer.finish(original.descriptor)
     }
 
     private func takePlace(_ copy: CollectionDescriptor, _ temporary: Namespace) async throws(QueryError) {
         let source = original.descriptor
-        original = try await router.close(original, deadline: deadline)
+        original = try await router.close(original, context)
         lease.hold(original)
-        try await router.install(original.descriptor, on: source.groups, deadline: deadline)
+        try await router.install(original.descriptor, on: source.groups, context)
         var renamed = copy
         renamed.name = source.name
         renamed.epoch += 1
@@ -148,14 +148,14 @@ private final class CollectionCopying {
         if shape.keepsIdentity { renamed.uuid = source.uuid }
         let outcome = try await router.exchange(
             original, for: renamed, from: temporary, keepingOld: shape.isSpread ? Self.cursorsMilliseconds : 0,
-            deadline: deadline)
+            context)
         switch outcome {
         case .done: return
         case .refused: throw Router.changedWhileCopied(source)
         case .nameWasFree:
             // Its clients have dropped it, and it must not come back.
             _ = try await router.dropCollection(
-                Namespace(trusted: source.database, source.name), deadline: deadline)
+                Namespace(trusted: source.database, source.name), context)
             throw QueryError(.namespaceNotFound, "\(source.namespace) was dropped while it was copied")
         }
     }
@@ -164,9 +164,9 @@ private final class CollectionCopying {
     /// place, and the copy may go. What cannot be done now is done by others, see ``Router/resumeCatalogWork()``.
     private func giveUp(_ temporary: Namespace, after error: QueryError) async throws(QueryError) -> Never {
         lease.end()
-        let deadline = router.clock.nanoseconds + router.options.commandNanoseconds
-        if (try? await router.reopen(original, deadline: deadline)) != nil {
-            _ = try? await router.dropCollection(temporary, deadline: deadline)
+        let context = router.ownStep
+        if (try? await router.reopen(original, context)) != nil {
+            _ = try? await router.dropCollection(temporary, context)
         }
         guard error.code == .duplicateKey else { throw error }
         // As if the index had been built in the original.

@@ -9,40 +9,42 @@ import CairnQuery
 ///    is copied now is all there is.
 /// 3. *Moving*: nobody owns its slots, so that reads wait as well: once the first write goes to the copy, none may see the original.
 ///
-/// From each it goes back to *ready* as it was, by ``reopen(_:deadline:)``: when the copy fails, or when nobody speaks for it any more
+/// From each it goes back to *ready* as it was, by ``reopen(_:_:)``: when the copy fails, or when nobody speaks for it any more
 /// (``CatalogLease``).
 extension Router {
     /// - Returns: the entry as it is now; nil when somebody else has changed it.
-    func beginCopying(_ descriptor: CollectionDescriptor, deadline: UInt64) async throws(QueryError) -> CatalogEntry? {
+    func beginCopying(_ descriptor: CollectionDescriptor, _ context: CommandContext) async throws(QueryError)
+        -> CatalogEntry?
+    {
         let entry = CatalogEntry(descriptor, state: .copying, since: clock.wallMilliseconds)
-        return try await replaceCatalogEntry(entry, ifEpoch: descriptor.epoch, .ready, deadline: deadline) ? entry : nil
+        return try await replaceCatalogEntry(entry, ifEpoch: descriptor.epoch, in: .ready, context) ? entry : nil
     }
 
     /// - Returns: the entry of the sealed collection, which its groups have to be told of.
-    func seal(_ entry: CatalogEntry, deadline: UInt64) async throws(QueryError) -> CatalogEntry {
+    func seal(_ entry: CatalogEntry, _ context: CommandContext) async throws(QueryError) -> CatalogEntry {
         var sealed = entry.descriptor
         sealed.isSealed = true
         sealed.epoch += 1
         return try await advance(
-            entry, to: CatalogEntry(sealed, state: .sealed, since: clock.wallMilliseconds), deadline: deadline)
+            entry, to: CatalogEntry(sealed, state: .sealed, since: clock.wallMilliseconds), context)
     }
 
     /// - Returns: the entry of the collection that nobody owns, which its groups have to be told of.
-    func close(_ entry: CatalogEntry, deadline: UInt64) async throws(QueryError) -> CatalogEntry {
+    func close(_ entry: CatalogEntry, _ context: CommandContext) async throws(QueryError) -> CatalogEntry {
         var closed = entry.descriptor
         closed.isSealed = false
         closed.epoch += 1
         closed.chunks = ShardMap.whole(in: Chunk.nobody)
         let next = CatalogEntry(
             closed, state: .moving, since: clock.wallMilliseconds, restore: entry.descriptor.chunks)
-        return try await advance(entry, to: next, deadline: deadline)
+        return try await advance(entry, to: next, context)
     }
 
     private func advance(
-        _ entry: CatalogEntry, to next: CatalogEntry, deadline: UInt64
+        _ entry: CatalogEntry, to next: CatalogEntry, _ context: CommandContext
     ) async throws(QueryError) -> CatalogEntry {
         let epoch = entry.descriptor.epoch
-        guard try await replaceCatalogEntry(next, ifEpoch: epoch, entry.state, deadline: deadline) else {
+        guard try await replaceCatalogEntry(next, ifEpoch: epoch, in: entry.state, context) else {
             throw Router.changedWhileCopied(entry.descriptor)
         }
         shardMap.forget(Namespace(trusted: entry.descriptor.database, entry.descriptor.name))
@@ -52,7 +54,7 @@ extension Router {
     /// Gives a collection back to its clients and groups, in whichever of the states it is.
     ///
     /// On return its copy cannot take its place any more: the exchange names the epoch and state that it was in.
-    func reopen(_ entry: CatalogEntry, deadline: UInt64) async throws(QueryError) {
+    func reopen(_ entry: CatalogEntry, _ context: CommandContext) async throws(QueryError) {
         if entry.state == .ready { return }
         var open = entry.descriptor
         // While it was copied its groups were told nothing that has to be taken back.
@@ -60,7 +62,7 @@ extension Router {
         open.isSealed = false
         if !entry.restore.isEmpty { open.chunks = entry.restore }
         let ready = CatalogEntry(open, since: clock.wallMilliseconds)
-        _ = try await replaceCatalogEntry(ready, ifEpoch: entry.descriptor.epoch, entry.state, deadline: deadline)
+        _ = try await replaceCatalogEntry(ready, ifEpoch: entry.descriptor.epoch, in: entry.state, context)
     }
 
     static func changedWhileCopied(_ descriptor: CollectionDescriptor) -> QueryError {
@@ -68,25 +70,26 @@ extension Router {
     }
 
     /// The collection of that name once nobody copies it; nil when there is none.
-    func changeable(_ namespace: Namespace, deadline: UInt64) async throws(QueryError) -> CollectionDescriptor? {
+    func changeable(_ namespace: Namespace, _ context: CommandContext) async throws(QueryError) -> CollectionDescriptor?
+    {
         var retries = StaleRetries()
-        while let entry = try await settledEntry(namespace, deadline: deadline) {
+        while let entry = try await settledEntry(namespace, context) {
             try Router.refuseView(entry.descriptor)
             if !entry.isBeingCopied { return entry.descriptor }
-            try await retries.next(self, deadline: deadline)
+            try await retries.next(self, context)
         }
         return nil
     }
 
     /// Waits until nobody copies the collection, which may take as long as its size asks for.
     ///
-    /// - Parameter limit: when to give up; nil for never.
-    func awaitCopying(of namespace: Namespace, until limit: UInt64?) async throws(QueryError) {
+    /// - Parameter command: only its client's limit ends the wait.
+    func awaitCopying(of namespace: Namespace, for command: CommandContext) async throws(QueryError) {
         while let entry = try await settledEntry(
-            namespace, deadline: limit ?? clock.nanoseconds + options.commandNanoseconds), entry.isBeingCopied
+            namespace, step(of: command)), entry.isBeingCopied
         {
-            if Task.isCancelled { throw Router.interrupted }
-            if let limit, clock.nanoseconds >= limit {
+            try command.checkInterruption()
+            if let limit = command.limit, clock.nanoseconds >= limit {
                 throw QueryError(.hostUnreachable, "\(namespace) is being copied")
             }
             await sleep(nanoseconds: options.retryPauseNanosecondsMax)

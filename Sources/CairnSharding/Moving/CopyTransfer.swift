@@ -42,7 +42,7 @@ final class CopyTransfer {
     private let copy: CollectionDescriptor
     private let groups: [GroupID]
     private let withDocuments: Bool
-    private let limit: UInt64?
+    private let command: CommandContext
     /// What the copy has everything up to; nil before the first round.
     private var reached: Version?
     /// The versions that are kept, with the cursors that keep them.
@@ -57,13 +57,13 @@ final class CopyTransfer {
     /// - Parameter withDocuments: whether documents are carried, or only what belongs to the sessions.
     init(
         router: Router, from source: CollectionDescriptor, to copy: CollectionDescriptor, withDocuments: Bool,
-        limit: UInt64?
+        for command: CommandContext
     ) {
         self.router = router
         self.source = source
         self.copy = copy
         self.withDocuments = withDocuments
-        self.limit = limit
+        self.command = command
         groups = source.groups
         if withDocuments {
             let new = copy.indexes.filter { index in !source.indexes.contains { $0.name == index.name } }
@@ -80,7 +80,7 @@ final class CopyTransfer {
         if quietSince != nil { for question in quietQuestions(milliseconds: 0) { router.caller.tell(question) } }
     }
 
-    private var deadline: UInt64 { limit ?? router.clock.nanoseconds + router.options.commandNanoseconds }
+    private var context: CommandContext { router.step(of: command) }
 
     // MARK: - Rounds
 
@@ -119,11 +119,11 @@ final class CopyTransfer {
         while true {
             let milliseconds = Int64(Self.quietNanosecondsMax / 1_000_000)
             var isQuiet = true
-            for result in await router.caller.ask(quietQuestions(milliseconds: milliseconds), deadline: deadline) {
+            for result in await router.caller.ask(quietQuestions(milliseconds: milliseconds), context) {
                 if try reply(result).body.flag("quiet") != true { isQuiet = false }
             }
             if isQuiet || router.clock.nanoseconds >= end { return }
-            if Task.isCancelled { throw Router.interrupted }
+            try context.checkInterruption()
             await router.sleep(nanoseconds: router.options.retryPauseNanoseconds)
         }
     }
@@ -164,12 +164,12 @@ final class CopyTransfer {
         var pages: [[Document]] = []
         var carried = 0
         while !unread.isEmpty || !pages.isEmpty {
-            if Task.isCancelled { throw Router.interrupted }
+            try context.checkInterruption()
             try await keepOn()
             let reads = unread.map { question(share, to: version, of: $0.group, resume: $0.resume) }
             let stamps = pages.map { _ in router.caller.takeSession() }
             let writes = zip(pages, stamps).flatMap { self.writes(of: $0, share, $1) }
-            let results = await router.caller.ask(reads + writes, deadline: deadline)
+            let results = await router.caller.ask(reads + writes, context)
             for stamp in stamps { router.caller.giveBack(stamp) }
             for result in results[reads.count...] {
                 if let error = try router.firstWriteError(try reply(result).body) { throw error }
@@ -237,7 +237,7 @@ final class CopyTransfer {
 
     private func agreedVersions() async throws(QueryError) -> [Version] {
         do throws(CommandFailure) {
-            return try await router.promisedVersions(of: groups, deadline: deadline)
+            return try await router.promisedVersions(of: groups, context)
         } catch {
             throw error.queryError
         }
@@ -250,7 +250,7 @@ final class CopyTransfer {
             for version in versions {
                 let cursors = try await router.openStreams(
                     .find, body: ["batchSize": 0], on: Targets(groups), of: source, at: groups.map { _ in version },
-                    deadline: deadline
+                    context
                 ).streams
                 new.append((version, cursors))
             }

@@ -14,10 +14,10 @@ extension Router {
         let namespace = try Namespace(parsing: name)
         try refuseCatalogWrite(namespace)
         try checkShardKey(command.body)
-        while try await collection(namespace, fresh: true, deadline: command.deadline!) == nil {
-            _ = try await createCollection(namespace, chunks: spreadChunks, deadline: command.deadline!)
+        while try await collection(namespace, fresh: true, command.context) == nil {
+            _ = try await createCollection(namespace, chunks: spreadChunks, command.context)
         }
-        try await replaceByCopy(namespace, until: command.limit) { (current) throws(QueryError) in
+        try await replaceByCopy(namespace, for: command.context) { (current) throws(QueryError) in
             guard current.groups.count == 1, layout.dataGroups.count > 1 else { return nil }
             guard current.canBeSpread else {
                 throw QueryError(
@@ -70,11 +70,11 @@ extension Router {
     /// - Throws: code 117 when clients were in the way; it may be tried again later.
     public func spread(_ outgrown: CollectionDescriptor) async throws(QueryError) -> Bool {
         let namespace = Namespace(trusted: outgrown.database, outgrown.name)
-        let entry = try await settledEntry(namespace, deadline: clock.nanoseconds + options.commandNanoseconds)
+        let entry = try await settledEntry(namespace, ownStep)
         // What `$out` fills is not to be changed before it has its name.
         guard entry?.state == .ready else { return false }
         var isSpread = false
-        try await replaceByCopy(namespace, until: nil) { (current) throws(QueryError) in
+        try await replaceByCopy(namespace, for: .endless) { (current) throws(QueryError) in
             guard current.id == outgrown.id, current.isOutgrowable else { return nil }
             isSpread = true
             return CopyShape(

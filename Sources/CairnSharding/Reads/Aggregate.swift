@@ -13,9 +13,9 @@ extension Router {
                 ClientCommand(
                     name: "explain", database: command.database,
                     body: ["explain": .document(command.body.removing("explain")), "verbosity": "queryPlanner"],
-                    deadline: command.deadline))
+                    command.context))
         }
-        let deadline = command.deadline!
+        let context = command.context
         guard let stages = try command.body.list("pipeline")?.documents(of: "pipeline") else {
             throw QueryError(
                 .missingRequiredField, "BSON field 'aggregate.pipeline' is missing but a required field")
@@ -31,7 +31,7 @@ extension Router {
             batchSize: try cursorOptions.count("batchSize"), collation: given,
             allowsDiskUse: command.body.flag("allowDiskUse") ?? true)
         let collation = try given.flatMap { (given) throws(QueryError) in try Collation.parse(given) }
-        let pipeline = try await parse(arguments, collation, deadline: deadline)
+        let pipeline = try await parse(arguments, collation, context)
         if pipeline.output != nil {
             let stage = arguments.stages.removeLast().first?.name.string ?? ""
             if command.body["readConcern"]?.asDocument?["level"] == "linearizable" {
@@ -42,18 +42,18 @@ extension Router {
         let cursor: RouterCursor
         if case .string(let name)? = command.body[command.name] {
             let namespace = try Namespace(database: command.database, collection: name.string)
-            if !pipeline.startsWithDocuments, let view = try await view(namespace, deadline: deadline) {
+            if !pipeline.startsWithDocuments, let view = try await view(namespace, context) {
                 guard pipeline.report == nil else {
                     throw QueryError(
                         .commandNotSupportedOnView, "Namespace \(namespace) is a view, not a collection")
                 }
-                cursor = try await open(arguments, over: view, deadline: deadline)
-            } else if let made = try await made(by: pipeline, of: namespace, deadline: deadline) {
+                cursor = try await open(arguments, over: view, context)
+            } else if let made = try await made(by: pipeline, of: namespace, context) {
                 cursor = try self.cursor(
                     over: made, namespace: namespace.description,
                     executor: pipeline.isEmpty ? nil : MergeExecution(pipeline), database: command.database)
             } else {
-                cursor = try await open(pipeline, arguments, over: namespace, deadline: deadline)
+                cursor = try await open(pipeline, arguments, over: namespace, context)
             }
         } else if let report = pipeline.report {
             cursor = try self.cursor(
@@ -74,26 +74,26 @@ extension Router {
         }
         cursor.leftByLimit = .max
         return try await firstReply(
-            cursor, batchSize: firstBatchSize(arguments.batchSize), isSingleBatch: false, deadline: deadline)
+            cursor, batchSize: firstBatchSize(arguments.batchSize), isSingleBatch: false, context)
     }
 
     /// Parses what a client sent, which may be long.
     func parse(
-        _ arguments: AggregateArguments, _ collation: Collation?, deadline: UInt64
+        _ arguments: AggregateArguments, _ collation: Collation?, _ context: CommandContext
     ) async throws(QueryError) -> Pipeline {
         let stages = arguments.stages
         guard stages.reduce(0, { $0 + $1.byteCount }) > options.argumentBytesAtOnce else {
             return try parse(arguments, stages, collation)
         }
-        let context = context(arguments, collation)
-        return try await apart(deadline: deadline) { () throws(QueryError) in
-            let pipeline = try Pipeline(parsing: stages, context: context)
+        let environment = queryContext(arguments, collation)
+        return try await apart(context) { () throws(QueryError) in
+            let pipeline = try Pipeline(parsing: stages, context: environment)
             try pipeline.checkCollation()
             return pipeline
         }
     }
 
-    private func context(_ arguments: AggregateArguments, _ collation: Collation?) -> QueryContext {
+    private func queryContext(_ arguments: AggregateArguments, _ collation: Collation?) -> QueryContext {
         var context = QueryContext(nowMilliseconds: clock.wallMilliseconds, randomSeed: random())
         context.sortBytesMax = options.stageMemory.sortBytesMax
         context.groupBytesMax = options.stageMemory.groupBytesMax
@@ -111,7 +111,7 @@ extension Router {
         _ arguments: AggregateArguments, _ stages: [Document], _ collation: Collation? = nil, isMerge: Bool = false
     ) throws(QueryError) -> Pipeline {
         let pipeline = try Pipeline(
-            parsing: stages, context: context(arguments, collation), allowsInternal: isMerge)
+            parsing: stages, context: queryContext(arguments, collation), allowsInternal: isMerge)
         try pipeline.checkCollation()
         return pipeline
     }
@@ -121,7 +121,7 @@ extension Router {
     /// - Parameter name: what clients know the cursor by, if that is not the collection.
     func open(
         _ pipeline: Pipeline, _ arguments: AggregateArguments, over namespace: Namespace, named name: Namespace? = nil,
-        deadline: UInt64
+        _ context: CommandContext
     ) async throws(QueryError) -> RouterCursor {
         let given = try arguments.collation.flatMap { (given) throws(QueryError) in try Collation.parse(given) }
         var pipeline = pipeline
@@ -132,21 +132,21 @@ extension Router {
         }
         var retries = StaleRetries()
         var isFresh = false
-        while let descriptor = try await collection(namespace, fresh: isFresh, deadline: deadline) {
+        while let descriptor = try await collection(namespace, fresh: isFresh, context) {
             let collation = try descriptor.collation(asGiven: arguments.collation)
             if collation != given { pipeline = try parse(arguments, arguments.stages, collation) }
             let filter = try pipeline.leading().filter.source
             let split = try pipeline.split(over: descriptor)
             // All are sent the same pipeline, whatever `_id`s it lists.
             let targets = Targets(
-                try await targets(for: filter, in: descriptor, collation, deadline: deadline).groups)
+                try await targets(for: filter, in: descriptor, collation, context).groups)
             let groups = targets.groups
             let joined = isFresh ? nil : joinedCollections(of: pipeline, in: groups, namespace.database)
             if !isFresh, groups.count > 1 {
                 do throws(CommandFailure) {
                     if let cursor = try await openJointly(
                         pipeline, arguments, on: groups, of: descriptor, named: name ?? namespace, namespace,
-                        deadline: deadline)
+                        context)
                     {
                         return cursor
                     }
@@ -157,12 +157,12 @@ extension Router {
             if let joined { body.append("joined", .array(joined)) }
             do throws(CommandFailure) {
                 let streams = try await openStreams(
-                    .aggregate, body: body, on: targets, of: descriptor, deadline: deadline)
+                    .aggregate, body: body, on: targets, of: descriptor, context)
                 return try merge(
                     streams, split, arguments, collation, descriptor, isWhole: isWhole, name ?? namespace)
             } catch {
                 guard case .stale = error else { throw error.queryError }
-                try await retries.next(self, deadline: deadline)
+                try await retries.next(self, context)
                 isFresh = true
             }
         }
@@ -175,7 +175,7 @@ extension Router {
     /// Has the whole pipeline run on a node that has replicas of all groups; nil when they have to be asked one by one.
     private func openJointly(
         _ pipeline: Pipeline, _ arguments: AggregateArguments, on groups: [GroupID],
-        of descriptor: CollectionDescriptor, named name: Namespace, _ namespace: Namespace, deadline: UInt64
+        of descriptor: CollectionDescriptor, named name: Namespace, _ namespace: Namespace, _ context: CommandContext
     ) async throws(CommandFailure) -> RouterCursor? {
         var joined: [CollectionDescriptor] = []
         if pipeline.needsForeignDocuments {
@@ -185,7 +185,7 @@ extension Router {
         var body = arguments.groupBody(arguments.stages, isWhole: true).removing("batchSize")
         if !joined.isEmpty { body.append("joined", .array(Self.joinedCollections(joined))) }
         let all = Set(groups).union(joined.flatMap(\.groups)).sorted()
-        guard let stream = try await readJointly(.aggregate, body, on: all, of: descriptor, deadline: deadline) else {
+        guard let stream = try await readJointly(.aggregate, body, on: all, of: descriptor, context) else {
             return nil
         }
         do throws(QueryError) {
@@ -263,7 +263,7 @@ extension Router {
     ///
     /// - Parameter depth: how many cursors wait for this one, each for the next.
     func cursor(
-        for request: MergeExecution.Question, in database: String, depth: Int, deadline: UInt64
+        for request: MergeExecution.Question, in database: String, depth: Int, _ context: CommandContext
     ) async throws(QueryError) -> RouterCursor {
         // Views can read each other in a circle, see `ViewGraph`.
         guard depth <= Router.foreignDepthMax else {
@@ -276,12 +276,12 @@ extension Router {
             stages: request.pipeline, variables: request.variables.isEmpty ? nil : request.variables, batchSize: 1000,
             collation: request.collation, isAnswer: false)
         let cursor: RouterCursor
-        if let view = try await view(namespace, deadline: deadline) {
-            cursor = try await open(arguments, over: view, deadline: deadline)
+        if let view = try await view(namespace, context) {
+            cursor = try await open(arguments, over: view, context)
         } else {
             let collation = try request.collation.flatMap { (given) throws(QueryError) in try Collation.parse(given) }
-            let pipeline = try await parse(arguments, collation, deadline: deadline)
-            cursor = try await open(pipeline, arguments, over: namespace, deadline: deadline)
+            let pipeline = try await parse(arguments, collation, context)
+            cursor = try await open(pipeline, arguments, over: namespace, context)
         }
         cursor.depth = depth
         return cursor
@@ -291,14 +291,14 @@ extension Router {
 
     /// Everything that a stage needs of another collection; nil when that is more than it takes at once.
     func documents(
-        for request: MergeExecution.Question, in database: String, depth: Int, deadline: UInt64
+        for request: MergeExecution.Question, in database: String, depth: Int, _ context: CommandContext
     ) async throws(QueryError) -> [Document]? {
-        let cursor = try await cursor(for: request, in: database, depth: depth, deadline: deadline)
+        let cursor = try await cursor(for: request, in: database, depth: depth, context)
         var documents: [Document] = []
         var bytes = 0
         do throws(QueryError) {
             while !cursor.isFinished {
-                let batch = try await cursor.nextBatch(1000, deadline: deadline)
+                let batch = try await cursor.nextBatch(1000, context)
                 bytes += batch.reduce(0) { $0 + $1.byteCount }
                 guard bytes <= options.mergeBytesMax else {
                     closeAtGroups(cursor)

@@ -5,7 +5,7 @@ extension Router {
     /// `count`: the sum over the groups; skip and limit are applied to the sum.
     func count(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
-        if let view = try await view(namespace, deadline: command.deadline!) {
+        if let view = try await view(namespace, command.context) {
             return try await count(command, over: view)
         }
         let filter = try command.body.nested("query") ?? Document()
@@ -20,7 +20,7 @@ extension Router {
         // No group needs to count further than the whole answer goes.
         if wanted > 0, !overflow { body.set("limit", .int64(needed)) }
         let total = try await sumOverGroups(
-            namespace, filter: filter, collation, operation: .count, body: body, deadline: command.deadline!)
+            namespace, filter: filter, collation, operation: .count, body: body, command.context)
         var count = max(0, total - skip)
         if wanted > 0 { count = min(count, wanted) }
         return ["n": Router.number(count), "ok": 1.0]
@@ -28,10 +28,10 @@ extension Router {
 
     private func sumOverGroups(
         _ namespace: Namespace, filter: Document, _ collation: Document?, operation: GroupOperation, body: Document,
-        deadline: UInt64
+        _ context: CommandContext
     ) async throws(QueryError) -> Int64 {
         let (replies, _) = try await askOwners(
-            namespace, filter: filter, collation, operation: operation, body: body, deadline: deadline)
+            namespace, filter: filter, collation, operation: operation, body: body, context)
         var total: Int64 = 0
         for reply in replies {
             guard let count = try reply.body.integer("n") else {
@@ -48,13 +48,13 @@ extension Router {
     /// - Returns: the replies, and how strings were compared.
     func askOwners(
         _ namespace: Namespace, filter: Document, _ given: Document?, operation: GroupOperation, body: Document,
-        deadline: UInt64
+        _ context: CommandContext
     ) async throws(QueryError) -> (replies: [GroupReply], collation: Collation?) {
         var retries = StaleRetries()
         var isFresh = false
-        while let descriptor = try await collection(namespace, fresh: isFresh, deadline: deadline) {
+        while let descriptor = try await collection(namespace, fresh: isFresh, context) {
             let collation = try descriptor.collation(asGiven: given)
-            let targets = try await targets(for: filter, in: descriptor, collation, deadline: deadline)
+            let targets = try await targets(for: filter, in: descriptor, collation, context)
             let questions = targets.groups.enumerated().map { place, group in
                 Question(
                     group,
@@ -63,10 +63,10 @@ extension Router {
                         body: targets.body(body, at: place, filterNamed: "query")), descriptor)
             }
             do throws(CommandFailure) {
-                return (try await caller.ask(questions, deadline: deadline).replies(), collation)
+                return (try await caller.ask(questions, context).replies(), collation)
             } catch {
                 guard case .stale = error else { throw error.queryError }
-                try await retries.next(self, deadline: deadline)
+                try await retries.next(self, context)
                 isFresh = true
             }
         }

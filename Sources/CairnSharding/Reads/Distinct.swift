@@ -8,7 +8,7 @@ extension Router {
         guard let key = try command.body.string("key") else {
             throw QueryError(.missingRequiredField, "BSON field 'distinct.key' is missing but a required field")
         }
-        if let view = try await view(namespace, deadline: command.deadline!) {
+        if let view = try await view(namespace, command.context) {
             return try await distinct(key, command, over: view)
         }
         let filter = try command.body.nested("query") ?? Document()
@@ -17,10 +17,10 @@ extension Router {
         let given = try command.body.givenCollation()
         if let given { body.set("collation", .document(given)) }
         let (replies, collation) = try await askOwners(
-            namespace, filter: filter, given, operation: .distinct, body: body, deadline: command.deadline!)
+            namespace, filter: filter, given, operation: .distinct, body: body, command.context)
         let bytesMax = options.replyBytesMax
         guard replies.reduce(0, { $0 + $1.body.byteCount }) <= 4 * bytesMax else { throw Router.distinctTooBig }
-        return try await hereOrApart(deadline: command.deadline!) { () throws(QueryError) in
+        return try await hereOrApart(command.context) { () throws(QueryError) in
             // By what is compared: under a collation the first of several equal values is shown.
             var seen: [Value: Value] = [:]
             for reply in replies {

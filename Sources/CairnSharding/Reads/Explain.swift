@@ -18,11 +18,11 @@ extension Router {
                 "verbosity string must be one of {'queryPlanner', 'executionStats', 'allPlansExecution'}")
         }
         let namespace = try Namespace(database: command.database, collection: collectionName.string)
-        if let view = try await view(namespace, deadline: command.deadline!) {
+        if let view = try await view(namespace, command.context) {
             guard namespace.collection != ResolvedView.systemViews else {
                 throw QueryError(.commandNotSupported, "explain of \(namespace) is not supported")
             }
-            return try await explain(inner, over: view, verbosity: verbosity, deadline: command.deadline!)
+            return try await explain(inner, over: view, verbosity: verbosity, command.context)
         }
         var question = ExplainQuestion(name: name, arguments: inner.removing(name), verbosity: verbosity)
         let filter: Document
@@ -50,7 +50,7 @@ extension Router {
         }
         let begun = clock.nanoseconds
         let (plans, split) = try await explainAtOwners(
-            namespace, filter: filter, question, deadline: command.deadline!)
+            namespace, filter: filter, question, command.context)
         let milliseconds = Int64((clock.nanoseconds - begun) / 1_000_000)
         var explanation: Document
         if let split {
@@ -69,14 +69,14 @@ extension Router {
     }
 
     private func explainAtOwners(
-        _ namespace: Namespace, filter: Document, _ question: ExplainQuestion, deadline: UInt64
+        _ namespace: Namespace, filter: Document, _ question: ExplainQuestion, _ context: CommandContext
     ) async throws(QueryError) -> (plans: [(group: GroupID, plan: Document)], split: Pipeline.Split?) {
         let given = try question.arguments.givenCollation()
         var retries = StaleRetries()
         var isFresh = false
-        while let descriptor = try await collection(namespace, fresh: isFresh, deadline: deadline) {
+        while let descriptor = try await collection(namespace, fresh: isFresh, context) {
             let groups = try await targets(
-                for: filter, in: descriptor, try descriptor.collation(asGiven: given), deadline: deadline
+                for: filter, in: descriptor, try descriptor.collation(asGiven: given), context
             ).groups
             let joined =
                 isFresh ? nil : question.pipeline.flatMap { joinedCollections(of: $0, in: groups, namespace.database) }
@@ -89,11 +89,11 @@ extension Router {
                     GroupRequest(.explain, collection: descriptor.id, epoch: descriptor.epoch, body: body), descriptor)
             }
             do throws(CommandFailure) {
-                let replies = try await caller.ask(questions, deadline: deadline).replies()
+                let replies = try await caller.ask(questions, context).replies()
                 return (zip(groups, replies).map { ($0, $1.body) }, split)
             } catch {
                 guard case .stale = error else { throw error.queryError }
-                try await retries.next(self, deadline: deadline)
+                try await retries.next(self, context)
                 isFresh = true
             }
         }

@@ -11,15 +11,15 @@ extension Router {
     func find(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
         var query = try FindArguments(command.body)
-        let deadline = command.deadline!
-        query.variables = try await values(of: query.variables, deadline: deadline)
+        let context = command.context
+        query.variables = try await values(of: query.variables, context)
         try query.checkTailing()
-        if let view = try await view(namespace, deadline: deadline) {
-            return try await find(query, over: view, deadline: deadline)
+        if let view = try await view(namespace, context) {
+            return try await find(query, over: view, context)
         }
         var retries = StaleRetries()
         var isFresh = false
-        while let descriptor = try await collection(namespace, fresh: isFresh, deadline: deadline) {
+        while let descriptor = try await collection(namespace, fresh: isFresh, context) {
             if !isFresh, query.isAhead(of: descriptor) {
                 isFresh = true
                 continue
@@ -27,18 +27,18 @@ extension Router {
             if query.isTailable {
                 let cursor = try openTail(query, of: descriptor, namespace)
                 return try await firstReply(
-                    cursor, batchSize: firstBatchSize(query.batchSize), isSingleBatch: false, deadline: deadline)
+                    cursor, batchSize: firstBatchSize(query.batchSize), isSingleBatch: false, context)
             }
             let bounded = try query.bounded(in: descriptor)
             let collation = try descriptor.collation(asGiven: query.collation)
-            let targets = try await targets(for: query.filter, in: descriptor, collation, deadline: deadline)
+            let targets = try await targets(for: query.filter, in: descriptor, collation, context)
             do throws(CommandFailure) {
                 let cursor = try await openFind(
-                    bounded, collation, on: targets, of: descriptor, namespace, deadline: deadline)
-                return try await replyOrFail(cursor, query, deadline: deadline)
+                    bounded, collation, on: targets, of: descriptor, namespace, context)
+                return try await replyOrFail(cursor, query, context)
             } catch {
                 guard case .stale = error else { throw error.queryError }
-                try await retries.next(self, deadline: deadline)
+                try await retries.next(self, context)
                 isFresh = true
             }
         }
@@ -48,11 +48,11 @@ extension Router {
 
     /// A cursor over what a query finds; nil when there is no such collection.
     func openCursor(
-        _ query: FindArguments, over namespace: Namespace, deadline: UInt64
+        _ query: FindArguments, over namespace: Namespace, _ context: CommandContext
     ) async throws(QueryError) -> RouterCursor? {
         var retries = StaleRetries()
         var isFresh = false
-        while let descriptor = try await collection(namespace, fresh: isFresh, deadline: deadline) {
+        while let descriptor = try await collection(namespace, fresh: isFresh, context) {
             if !isFresh, query.isAhead(of: descriptor) {
                 isFresh = true
                 continue
@@ -62,10 +62,10 @@ extension Router {
                 return try await openFind(
                     try query.boundedOrFail(in: descriptor), collation, on: Targets(descriptor.groups), of: descriptor,
                     namespace,
-                    deadline: deadline)
+                    context)
             } catch {
                 guard case .stale = error else { throw error.queryError }
-                try await retries.next(self, deadline: deadline)
+                try await retries.next(self, context)
                 isFresh = true
             }
         }
@@ -73,13 +73,13 @@ extension Router {
     }
 
     private func replyOrFail(
-        _ cursor: RouterCursor, _ query: FindArguments, deadline: UInt64
+        _ cursor: RouterCursor, _ query: FindArguments, _ context: CommandContext
     ) async throws(CommandFailure) -> Document {
         cursor.leftByLimit = query.documentsMax
         do throws(QueryError) {
             return try await firstReply(
                 cursor, batchSize: firstBatchSize(query.batchSize), isSingleBatch: query.isSingleBatch,
-                deadline: deadline)
+                context)
         } catch {
             throw .error(error)
         }
@@ -87,7 +87,7 @@ extension Router {
 
     private func openFind(
         _ query: FindArguments, _ collation: Collation?, on targets: Targets, of descriptor: CollectionDescriptor,
-        _ namespace: Namespace, deadline: UInt64
+        _ namespace: Namespace, _ context: CommandContext
     ) async throws(CommandFailure) -> RouterCursor {
         let isMerged = targets.groups.count > 1
         var given = query
@@ -111,8 +111,7 @@ extension Router {
         // Where documents come group by group, or by the fields of an index that is named, they would come in another order.
         if order != nil, isSorted || given.hint == nil, given.collectionOnlyOption == nil {
             let whole = given.groupBody(isMerged: false, withoutProjection: false)
-            if let stream = try await readJointly(.find, whole, on: targets.groups, of: descriptor, deadline: deadline)
-            {
+            if let stream = try await readJointly(.find, whole, on: targets.groups, of: descriptor, context) {
                 return try merge([stream], given, nil, nil, namespace)
             }
         }
@@ -120,7 +119,7 @@ extension Router {
         if targets.haveOwnFilters { query.filter = Document() }
         if isSorted, let order, let share = query.share(of: targets.groups.count) {
             let body = query.groupBody(isMerged: true, withoutProjection: true, share: share)
-            var streams = try await openStreams(.find, body: body, on: targets, of: descriptor, deadline: deadline)
+            var streams = try await openStreams(.find, body: body, on: targets, of: descriptor, context)
             do throws(QueryError) {
                 var turnBegan = clock.nanoseconds
                 for index in streams.indices {
@@ -137,7 +136,7 @@ extension Router {
         }
         let body = query.groupBody(isMerged: isMerged, withoutProjection: isSorted)
         let streams = try await openStreams(
-            .find, body: body, on: targets, of: descriptor, deadline: deadline)
+            .find, body: body, on: targets, of: descriptor, context)
         return try merge(streams, query, order, shape, namespace)
     }
 

@@ -10,7 +10,7 @@ extension Router {
     /// Starts a query on several groups, at one version when there are more than one and their clocks allow it.
     func openStreams(
         _ operation: GroupOperation, body: Document, on targets: Targets, of descriptor: CollectionDescriptor,
-        deadline: UInt64
+        _ context: CommandContext
     ) async throws(CommandFailure) -> [CursorStream] {
         let groups = targets.groups
         var versions: [Version?] = groups.map { _ in nil }
@@ -19,15 +19,15 @@ extension Router {
                 var asking = body
                 asking.set("settled", true)
                 let (streams, isOneVersion) = try await openStreams(
-                    operation, body: asking, on: targets, of: descriptor, at: versions, deadline: deadline)
+                    operation, body: asking, on: targets, of: descriptor, at: versions, context)
                 settledScans.note(isOneVersion, descriptor.id)
                 if isOneVersion { return streams }
                 for stream in streams where !stream.isExhausted { close(stream) }
             }
-            versions = try await promisedVersions(of: groups, deadline: deadline)
+            versions = try await promisedVersions(of: groups, context)
         }
         return try await openStreams(
-            operation, body: body, on: targets, of: descriptor, at: versions, deadline: deadline
+            operation, body: body, on: targets, of: descriptor, at: versions, context
         ).streams
     }
 
@@ -36,7 +36,7 @@ extension Router {
     /// - Returns: the streams, and whether all groups are known to have been read at one version without having been told which.
     func openStreams(
         _ operation: GroupOperation, body: Document, on targets: Targets, of descriptor: CollectionDescriptor,
-        at versions: [Version?], deadline: UInt64
+        at versions: [Version?], _ context: CommandContext
     ) async throws(CommandFailure) -> (streams: [CursorStream], isOneVersion: Bool) {
         let questions = targets.groups.indices.map { place in
             Question(
@@ -46,7 +46,7 @@ extension Router {
                     body: targets.body(body, at: place)),
                 descriptor)
         }
-        let answers = await caller.askNoting(questions, deadline: deadline)
+        let answers = await caller.askNoting(questions, context)
         var streams: [CursorStream] = []
         var seen: UInt64 = 0
         var settled = UInt64.max
@@ -74,12 +74,12 @@ extension Router {
     /// A group refuses a version that is far ahead of its clock, because it would have to follow. So after a node's clock was
     /// set forward, or while one is wrong, each group is read at its own newest version instead: what was acknowledged is
     /// seen all the same, only the moments may differ by as much as the promises took.
-    func promisedVersions(of groups: [GroupID], deadline: UInt64) async throws(CommandFailure) -> [Version] {
+    func promisedVersions(of groups: [GroupID], _ context: CommandContext) async throws(CommandFailure) -> [Version] {
         let questions = groups.map { group in
             Question(group, GroupRequest(.promiseReadVersion, collection: .system))
         }
         var own: [Version] = []
-        for reply in try await caller.ask(questions, deadline: deadline).replies() {
+        for reply in try await caller.ask(questions, context).replies() {
             own.append(Version(rawValue: UInt64(bitPattern: try reply.body.countField("version"))))
         }
         guard let highest = own.max(), let lowest = own.min() else { return own }

@@ -25,7 +25,7 @@ extension Router {
         }
         // `aggregate` comes here by itself.
         guard ["find", "count", "distinct"].contains(command.name),
-            let documents = try await madeDocuments(of: namespace, deadline: command.deadline!)
+            let documents = try await madeDocuments(of: namespace, command.context)
         else { return nil }
         switch command.name {
         case "find": return try await find(command, in: documents, of: namespace)
@@ -35,14 +35,14 @@ extension Router {
     }
 
     /// The documents of such a collection; nil when it is a collection like others.
-    func madeDocuments(of namespace: Namespace, deadline: UInt64) async throws(QueryError) -> [Document]? {
+    func madeDocuments(of namespace: Namespace, _ context: CommandContext) async throws(QueryError) -> [Document]? {
         if namespace.collection == "system.profile" { return reports?.profile(of: namespace.database) }
         guard namespace.database == "config" else { return nil }
         switch namespace.collection {
         case "version": return [["_id": 1, "clusterId": reports.map { .objectID($0.clusterID) } ?? .null]]
         case "chunks":
-            let entries = try await clientsEntries(deadline)
-            return try await apartIfMany(entries.count, deadline: deadline) {
+            let entries = try await clientsEntries(context)
+            return try await apartIfMany(entries.count, context) {
                 entries.filter { !$0.descriptor.isView }.flatMap { Router.chunkDocuments(of: $0.descriptor) }
             }
         case "shards":
@@ -56,7 +56,7 @@ extension Router {
                 ]
             }
         case "collections":
-            return try await clientsEntries(deadline).map { entry in
+            return try await clientsEntries(context).map { entry in
                 let descriptor = entry.descriptor
                 return [
                     "_id": .string(BSONString(descriptor.namespace)),
@@ -69,7 +69,7 @@ extension Router {
             }
         case "databases":
             var primaries: [String: GroupID] = [:]
-            for entry in try await clientsEntries(deadline) {
+            for entry in try await clientsEntries(context) {
                 let group = entry.descriptor.groups.first ?? GroupID(1)
                 primaries[entry.descriptor.database] = min(primaries[entry.descriptor.database] ?? group, group)
             }
@@ -95,9 +95,9 @@ extension Router {
         }
     }
 
-    private func clientsEntries(_ deadline: UInt64) async throws(QueryError) -> [CatalogEntry] {
-        let entries = try await catalogEntries(deadline: deadline)
-        return try await apartIfMany(entries.count, deadline: deadline) {
+    private func clientsEntries(_ context: CommandContext) async throws(QueryError) -> [CatalogEntry] {
+        let entries = try await catalogEntries(context)
+        return try await apartIfMany(entries.count, context) {
             entries.filter(\.isClients).sorted { $0.descriptor.namespace < $1.descriptor.namespace }
         }
     }
@@ -134,7 +134,7 @@ extension Router {
         }
         return try await firstReply(
             try cursor(over: found, namespace: namespace.description), batchSize: firstBatchSize(query.batchSize),
-            isSingleBatch: query.isSingleBatch, deadline: command.deadline!)
+            isSingleBatch: query.isSingleBatch, command.context)
     }
 
     private func count(_ command: ClientCommand, in documents: [Document]) throws(QueryError) -> Document {
@@ -164,7 +164,7 @@ extension Router {
         let cursor = try cursor(
             over: documents, namespace: namespace.description, executor: MergeExecution(pipeline),
             database: command.database)
-        let values = try await cursor.nextBatch(nil, deadline: command.deadline!).map { $0["_id"] ?? .null }
+        let values = try await cursor.nextBatch(nil, command.context).map { $0["_id"] ?? .null }
         return ["values": .array(BSONArray(values)), "ok": 1.0]
     }
 }

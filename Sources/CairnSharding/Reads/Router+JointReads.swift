@@ -14,10 +14,10 @@ extension Router {
     /// - Returns: the whole result; nil when the groups have to be asked one by one.
     func readJointly(
         _ operation: GroupOperation, _ body: Document, on groups: [GroupID], of descriptor: CollectionDescriptor,
-        deadline: UInt64
+        _ context: CommandContext
     ) async throws(CommandFailure) -> CursorStream? {
         guard let question = jointQuestion(operation, body, on: groups, of: descriptor) else { return nil }
-        let result = await caller.ask(question, deadline: jointDeadline(deadline))
+        let result = await caller.ask(question, jointStep(of: context))
         guard let reply = try wholeReply(result, to: question), let node = question.node else { return nil }
         return CursorStream(group: question.group, node: node, cursor: 0, buffer: reply.documents[...])
     }
@@ -38,7 +38,9 @@ extension Router {
         return Question(group, request, at: node)
     }
 
-    func jointDeadline(_ deadline: UInt64) -> UInt64 { min(deadline, clock.nanoseconds + Self.jointReadNanoseconds) }
+    func jointStep(of context: CommandContext) -> CommandContext {
+        context.ending(by: clock.nanoseconds + Self.jointReadNanoseconds)
+    }
 
     /// The whole result; nil when the groups have to be asked one by one after all.
     func wholeReply(_ result: GroupResult, to question: Question) throws(CommandFailure) -> GroupReply? {

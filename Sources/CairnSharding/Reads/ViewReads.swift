@@ -3,7 +3,9 @@ import CairnQuery
 
 /// Reads of views: each becomes a pipeline behind the view's own, over the collection below.
 extension Router {
-    func find(_ query: FindArguments, over view: ResolvedView, deadline: UInt64) async throws(QueryError) -> Document {
+    func find(_ query: FindArguments, over view: ResolvedView, _ context: CommandContext) async throws(QueryError)
+        -> Document
+    {
         if let option = query.collectionOnlyOption {
             throw QueryError(.invalidPipelineOperator, "Option \(option) not supported in aggregation.")
         }
@@ -11,10 +13,10 @@ extension Router {
             stages: try query.stages(), variables: query.variables, hint: query.hint, batchSize: query.batchSize,
             collation: query.collation, allowsDiskUse: query.allowsDiskUse ?? true)
         if let natural = query.sort?["$natural"] { arguments.hint = .document(["$natural": natural]) }
-        let cursor = try await open(arguments, over: view, deadline: deadline)
+        let cursor = try await open(arguments, over: view, context)
         cursor.leftByLimit = query.documentsMax
         return try await firstReply(
-            cursor, batchSize: firstBatchSize(query.batchSize), isSingleBatch: query.isSingleBatch, deadline: deadline)
+            cursor, batchSize: firstBatchSize(query.batchSize), isSingleBatch: query.isSingleBatch, context)
     }
 
     func count(_ command: ClientCommand, over view: ResolvedView) async throws(QueryError) -> Document {
@@ -25,8 +27,8 @@ extension Router {
         let arguments = AggregateArguments(
             stages: try query.stages() + [["$count": "n"]], hint: command.body["hint"],
             collation: try command.body.givenCollation())
-        let cursor = try await open(arguments, over: view, deadline: command.deadline!)
-        let found = try await firstBatch(of: cursor, deadline: command.deadline!)
+        let cursor = try await open(arguments, over: view, command.context)
+        let found = try await firstBatch(of: cursor, command.context)
         return ["n": Router.number(try found.first?.integer("n") ?? 0), "ok": 1.0]
     }
 
@@ -36,11 +38,11 @@ extension Router {
         let arguments = AggregateArguments(
             stages: try query.stages(), hint: command.body["hint"], collation: try command.body.givenCollation())
         let collation = try Collation.parse(view.collation)
-        let cursor = try await open(arguments, over: view, deadline: command.deadline!)
+        let cursor = try await open(arguments, over: view, command.context)
         var distinct = try Distinct(path: key, collation: collation)
         do throws(QueryError) {
             while !cursor.isFinished {
-                let batch = try await cursor.nextBatch(1000, deadline: command.deadline!)
+                let batch = try await cursor.nextBatch(1000, command.context)
                 if batch.isEmpty { break }
                 for document in batch { try distinct.add(document) }
             }
@@ -56,7 +58,7 @@ extension Router {
 
     /// `explain` of a read of a view: that of the pipeline which it becomes.
     func explain(
-        _ inner: Document, over view: ResolvedView, verbosity: String, deadline: UInt64
+        _ inner: Document, over view: ResolvedView, verbosity: String, _ context: CommandContext
     ) async throws(QueryError) -> Document {
         let stages: [Document]
         switch inner.first!.name.string {
@@ -80,31 +82,31 @@ extension Router {
             ClientCommand(
                 name: "explain", database: view.collection.database,
                 body: ["explain": .document(aggregate), "verbosity": .string(BSONString(verbosity))],
-                deadline: deadline))
+                context))
     }
 
     /// Opens a pipeline behind that of a view.
     func open(
-        _ arguments: AggregateArguments, over view: ResolvedView, deadline: UInt64
+        _ arguments: AggregateArguments, over view: ResolvedView, _ context: CommandContext
     ) async throws(QueryError) -> RouterCursor {
         try view.checkCollation(arguments.collation)
         var arguments = arguments
         arguments.stages = view.pipeline + arguments.stages
         arguments.collation = view.collation
-        let pipeline = try await parse(arguments, try Collation.parse(view.collation), deadline: deadline)
+        let pipeline = try await parse(arguments, try Collation.parse(view.collation), context)
         guard view.collection.collection != ResolvedView.systemViews else {
             return try cursor(
-                over: try await viewDocuments(of: view.collection.database, deadline: deadline),
+                over: try await viewDocuments(of: view.collection.database, context),
                 namespace: view.namespace.description, executor: pipeline.isEmpty ? nil : MergeExecution(pipeline),
                 database: view.collection.database)
         }
         return try await open(
-            pipeline, arguments, over: view.collection, named: view.namespace, deadline: deadline)
+            pipeline, arguments, over: view.collection, named: view.namespace, context)
     }
 
-    private func firstBatch(of cursor: RouterCursor, deadline: UInt64) async throws(QueryError) -> [Document] {
+    private func firstBatch(of cursor: RouterCursor, _ context: CommandContext) async throws(QueryError) -> [Document] {
         do throws(QueryError) {
-            let batch = try await cursor.nextBatch(1, deadline: deadline)
+            let batch = try await cursor.nextBatch(1, context)
             closeAtGroups(cursor)
             return batch
         } catch {

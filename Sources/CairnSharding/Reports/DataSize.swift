@@ -14,7 +14,7 @@ extension Router {
         let minimum = try command.body.nested("min")
         let maximum = try command.body.nested("max")
         if minimum == nil, maximum == nil {
-            let found = try await statistics(of: namespace, deadline: command.deadline!)
+            let found = try await statistics(of: namespace, command.context)
             size = found?.size ?? 0
             count = found?.count ?? 0
         } else {
@@ -27,8 +27,8 @@ extension Router {
             query.hint = .document(
                 try command.body.nested("keyPattern") ?? Document(minimum.map { ($0.name.string, .int32(1)) }))
             query.batchSize = 1000
-            if let cursor = try await openCursor(query, over: namespace, deadline: command.deadline!) {
-                (size, count) = try await measure(cursor, deadline: command.deadline!)
+            if let cursor = try await openCursor(query, over: namespace, command.context) {
+                (size, count) = try await measure(cursor, command.context)
             }
         }
         return [
@@ -38,12 +38,12 @@ extension Router {
     }
 
     private func measure(
-        _ cursor: RouterCursor, deadline: UInt64
+        _ cursor: RouterCursor, _ context: CommandContext
     ) async throws(QueryError) -> (size: Int64, count: Int64) {
         var total: (size: Int64, count: Int64) = (0, 0)
         do throws(QueryError) {
             while !cursor.isFinished {
-                let batch = try await cursor.nextBatch(1000, deadline: deadline)
+                let batch = try await cursor.nextBatch(1000, context)
                 if batch.isEmpty { break }
                 total.count += Int64(batch.count)
                 total.size += batch.reduce(0) { $0 + Int64($1.byteCount) }

@@ -5,14 +5,14 @@ import CairnQuery
 extension Router {
     /// Of a stage in a collection's pipeline.
     func documents(
-        of report: PipelineReport, on namespace: Namespace, deadline: UInt64
+        of report: PipelineReport, on namespace: Namespace, _ context: CommandContext
     ) async throws(QueryError) -> [Document] {
         switch report {
         case .collectionStatistics(let scale, let count, let latency):
             return try await statisticsDocuments(
-                of: namespace, storageScale: scale, count: count, latency: latency, deadline: deadline)
-        case .indexStatistics: return try await indexUses(of: namespace, deadline: deadline)
-        case .planCacheStatistics: return try await rememberedPlans(of: namespace, deadline: deadline)
+                of: namespace, storageScale: scale, count: count, latency: latency, context)
+        case .indexStatistics: return try await indexUses(of: namespace, context)
+        case .planCacheStatistics: return try await rememberedPlans(of: namespace, context)
         case .sessions(isLocal: false):
             guard namespace.description == "config.system.sessions" else {
                 throw QueryError(
@@ -31,10 +31,10 @@ extension Router {
 
     /// What the pipeline reads when that is made up on the spot and kept by no group; nil when it is a collection.
     func made(
-        by pipeline: Pipeline, of namespace: Namespace, deadline: UInt64
+        by pipeline: Pipeline, of namespace: Namespace, _ context: CommandContext
     ) async throws(QueryError) -> [Document]? {
-        if let report = pipeline.report { return try await documents(of: report, on: namespace, deadline: deadline) }
-        return try await madeDocuments(of: namespace, deadline: deadline)
+        if let report = pipeline.report { return try await documents(of: report, on: namespace, context) }
+        return try await madeDocuments(of: namespace, context)
     }
 
     /// Of a stage in the pipeline of a database: `{aggregate: 1}`.
@@ -54,13 +54,13 @@ extension Router {
     }
 
     /// `$indexStats`: for each index and group how often its replicas went by the index, with the name of the one that leads.
-    private func indexUses(of namespace: Namespace, deadline: UInt64) async throws(QueryError) -> [Document] {
-        guard let descriptor = try await collection(namespace, fresh: true, deadline: deadline) else { return [] }
+    private func indexUses(of namespace: Namespace, _ context: CommandContext) async throws(QueryError) -> [Document] {
+        guard let descriptor = try await collection(namespace, fresh: true, context) else { return [] }
         var specifications: [String: Document] = [descriptor.idIndexName: Router.idIndex(of: descriptor)]
         for index in descriptor.clientIndexes { specifications[index.name] = Router.specification(of: index) }
         var documents: [Document] = []
-        let followers = await usesByFollowers(of: descriptor, deadline: deadline)
-        for (shard, host, body) in try await statistics(of: descriptor, ["usage": true], deadline: deadline) {
+        let followers = await usesByFollowers(of: descriptor, context)
+        for (shard, host, body) in try await statistics(of: descriptor, ["usage": true], context) {
             for use in try body.list("indexes")?.documents(of: "indexes") ?? [] {
                 guard let name = try use.string("name"), let specification = specifications[name] else { continue }
                 var document: Document = [
@@ -80,9 +80,11 @@ extension Router {
     }
 
     /// How often replicas that do not lead went by each index.
-    private func usesByFollowers(of descriptor: CollectionDescriptor, deadline: UInt64) async -> [UseKey: Int64] {
+    private func usesByFollowers(of descriptor: CollectionDescriptor, _ context: CommandContext) async -> [UseKey:
+        Int64]
+    {
         var uses: [UseKey: Int64] = [:]
-        for (shard, _, body) in await statisticsOfFollowers(of: descriptor, ["usage": true], deadline: deadline) {
+        for (shard, _, body) in await statisticsOfFollowers(of: descriptor, ["usage": true], context) {
             for use in body["indexes"]?.asArray ?? [] {
                 guard let use = use.asDocument, let name = use["name"]?.stringValue else { continue }
                 uses[UseKey(shard, name), default: 0] += use["ops"]?.int64Exactly ?? 0
@@ -94,7 +96,7 @@ extension Router {
     /// What replicas say that do not lead, but take part in reads of several groups (``JointReader``). One that does not answer soon is
     /// left out.
     func statisticsOfFollowers(
-        of descriptor: CollectionDescriptor, _ body: Document, deadline: UInt64
+        of descriptor: CollectionDescriptor, _ body: Document, _ context: CommandContext
     ) async -> [(shard: Value, host: Value, body: Document)] {
         var questions: [Question] = []
         let request = GroupRequest(
@@ -105,9 +107,9 @@ extension Router {
                 questions.append(Question(group, request, at: node))
             }
         }
-        let patience = min(deadline, clock.nanoseconds + 1_000_000_000)
+        let patience = context.ending(by: clock.nanoseconds + 1_000_000_000)
         var found: [(shard: Value, host: Value, body: Document)] = []
-        for (question, answer) in zip(questions, await caller.ask(questions, deadline: patience)) {
+        for (question, answer) in zip(questions, await caller.ask(questions, patience)) {
             guard case .success(let reply) = answer else { continue }
             found.append((Self.shard(question.group), host(question.node), reply.body))
         }
@@ -116,14 +118,14 @@ extension Router {
 
     /// What each group of a collection says of it, with the names of the group and of the node that answered.
     func statistics(
-        of descriptor: CollectionDescriptor, _ body: Document, deadline: UInt64
+        of descriptor: CollectionDescriptor, _ body: Document, _ context: CommandContext
     ) async throws(QueryError) -> [(shard: Value, host: Value, body: Document)] {
         let questions = descriptor.groups.map { group in
             Question(
                 group,
                 GroupRequest(.statistics, collection: descriptor.id, epoch: descriptor.epoch, body: body), descriptor)
         }
-        let answers = await caller.askNoting(questions, deadline: deadline)
+        let answers = await caller.askNoting(questions, context)
         let replies: [GroupReply]
         do throws(CommandFailure) { replies = try answers.map(\.result).replies() } catch { throw error.queryError }
         return descriptor.groups.indices.map { place in

@@ -8,11 +8,11 @@ extension Router {
     /// `planCacheClear`: all shapes are forgotten, those too that the command does not name.
     func clearPlanCaches(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
-        let deadline = command.deadline!
-        if let descriptor = try await collection(namespace, fresh: true, deadline: deadline) {
+        let context = command.context
+        if let descriptor = try await collection(namespace, fresh: true, context) {
             let wish: Document = ["plans": "forget"]
-            _ = try await statistics(of: descriptor, wish, deadline: deadline)
-            _ = await statisticsOfFollowers(of: descriptor, wish, deadline: deadline)
+            _ = try await statistics(of: descriptor, wish, context)
+            _ = await statisticsOfFollowers(of: descriptor, wish, context)
         }
         return ["ok": 1.0]
     }
@@ -24,12 +24,12 @@ extension Router {
     }
 
     /// `$planCacheStats`: for each replica that has any the shapes that it remembers.
-    func rememberedPlans(of namespace: Namespace, deadline: UInt64) async throws(QueryError) -> [Document] {
-        guard let descriptor = try await collection(namespace, fresh: true, deadline: deadline) else { return [] }
+    func rememberedPlans(of namespace: Namespace, _ context: CommandContext) async throws(QueryError) -> [Document] {
+        guard let descriptor = try await collection(namespace, fresh: true, context) else { return [] }
         let wish: Document = ["plans": "list"]
         let answers =
-            try await statistics(of: descriptor, wish, deadline: deadline)
-            + statisticsOfFollowers(of: descriptor, wish, deadline: deadline)
+            try await statistics(of: descriptor, wish, context)
+            + statisticsOfFollowers(of: descriptor, wish, context)
         var documents: [Document] = []
         for (shard, host, body) in answers {
             for plan in try body.list("plans")?.documents(of: "plans") ?? [] {

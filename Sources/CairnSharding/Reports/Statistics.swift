@@ -47,20 +47,22 @@ struct CollectionStatistics {
 
 extension Router {
     /// Asks every owner; nil when there is no such collection.
-    func statistics(of namespace: Namespace, deadline: UInt64) async throws(QueryError) -> CollectionStatistics? {
-        guard let (descriptor, parts) = try await counted(namespace, deadline: deadline) else { return nil }
+    func statistics(of namespace: Namespace, _ context: CommandContext) async throws(QueryError)
+        -> CollectionStatistics?
+    {
+        guard let (descriptor, parts) = try await counted(namespace, context) else { return nil }
         return try Router.sum(of: parts, descriptor)
     }
 
     private typealias Part = (group: GroupID, reply: GroupReply)
 
     private func counted(
-        _ namespace: Namespace, deadline: UInt64
+        _ namespace: Namespace, _ context: CommandContext
     ) async throws(QueryError) -> (CollectionDescriptor, [Part])? {
         let (replies, _) = try await askOwners(
-            namespace, filter: Document(), nil, operation: .statistics, body: Document(), deadline: deadline)
+            namespace, filter: Document(), nil, operation: .statistics, body: Document(), context)
         // Afterwards: to ask the owners may have brought news of the collection.
-        guard let descriptor = try await collection(namespace, deadline: deadline) else { return nil }
+        guard let descriptor = try await collection(namespace, context) else { return nil }
         return (descriptor, zip(descriptor.groups, replies).map { ($0, $1) })
     }
 
@@ -94,7 +96,7 @@ extension Router {
     func collectionStatistics(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
         let scale = max(1, try command.body.integer("scale") ?? 1)
-        let found = try await statistics(of: namespace, deadline: command.deadline!)
+        let found = try await statistics(of: namespace, command.context)
         var builder = DocumentBuilder()
         builder.append("ns", .string(BSONString(namespace.description)))
         (found ?? CollectionStatistics(indexSizes: [])).append(to: &builder, scale: scale)
@@ -105,10 +107,10 @@ extension Router {
     /// What `$collStats` gives: one document for each group, as for each shard.
     func statisticsDocuments(
         of namespace: Namespace, storageScale scale: Int64?, count: Bool, latency: PipelineReport.Latency?,
-        deadline: UInt64
+        _ context: CommandContext
     ) async throws(QueryError) -> [Document] {
         var found = [CollectionStatistics(indexSizes: [])]
-        if let (descriptor, parts) = try await counted(namespace, deadline: deadline) {
+        if let (descriptor, parts) = try await counted(namespace, context) {
             found = try parts.map { (part) throws(QueryError) in try Router.sum(of: [part], descriptor) }
         } else if count {
             throw QueryError(.namespaceNotFound, "Collection [\(namespace)] not found.")
@@ -149,7 +151,7 @@ extension Router {
         var indexes = 0
         var views = 0
         var turnBegan = clock.nanoseconds
-        for entry in try await catalogEntries(database: command.database, deadline: command.deadline!)
+        for entry in try await catalogEntries(database: command.database, command.context)
         where entry.isClients {
             if entry.descriptor.isView {
                 views += 1
@@ -157,7 +159,7 @@ extension Router {
             }
             let namespace = Namespace(trusted: entry.descriptor.database, entry.descriptor.name)
             try await makeWay(since: &turnBegan)
-            guard let part = try await statistics(of: namespace, deadline: command.deadline!) else { continue }
+            guard let part = try await statistics(of: namespace, command.context) else { continue }
             collections += 1
             indexes += entry.descriptor.clientIndexes.count + 1
             total.count += part.count

@@ -17,11 +17,11 @@ extension Router {
                 .invalidOptions,
                 "Running the validate command with both { background: true } and { full: true } is not supported.")
         }
-        guard let descriptor = try await collection(namespace, fresh: true, deadline: command.deadline!) else {
+        guard let descriptor = try await collection(namespace, fresh: true, command.context) else {
             throw QueryError(.namespaceNotFound, "Collection '\(namespace)' does not exist to validate.")
         }
         let (replies, _) = try await askOwners(
-            namespace, filter: Document(), nil, operation: .validate, body: Document(), deadline: command.deadline!)
+            namespace, filter: Document(), nil, operation: .validate, body: Document(), command.context)
         var found = ValidationSummary(idIndex: descriptor.idIndexName, indexes: descriptor.indexes.map(\.name))
         for reply in replies { try found.add(reply.body) }
         return found.reply(for: namespace)

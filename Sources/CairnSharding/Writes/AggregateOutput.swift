@@ -10,7 +10,7 @@ import CairnQuery
 /// leaves what was written before it.
 ///
 /// **`$out`** fills a collection of its own, `tmp.agg_out.…`, with the options and indexes of the target, and then gives it the
-/// target's name in one step of the catalog (``replaceCollection(_:over:since:deadline:)``). A reader sees the old documents
+/// target's name in one step of the catalog (``replaceCollection(_:over:since:_:)``). A reader sees the old documents
 /// until then and the new ones after; an error before that leaves the target as it was.
 extension Router {
     /// Runs a pipeline to its end and writes what it gives.
@@ -19,7 +19,7 @@ extension Router {
     ) async throws(QueryError) -> Document {
         // A client that gave no limit waits as long as writing goes forward: each round has a command's time.
         let writer = OutputWriter(
-            router: self, fixedDeadline: command.limit,
+            router: self, command: command.context,
             bypassesValidation: command.body.flag("bypassDocumentValidation") ?? false)
         do throws(QueryError) {
             switch output {
@@ -47,17 +47,17 @@ private struct OutputWriter {
     private static let roundBytesMax = 4 << 20
 
     let router: Router
-    let fixedDeadline: UInt64?
+    let command: CommandContext
     let bypassesValidation: Bool
 
-    private var deadline: UInt64 { fixedDeadline ?? router.clock.nanoseconds + router.options.commandNanoseconds }
+    private var context: CommandContext { router.step(of: command) }
 
     /// Calls `body` with some results at a time, in order.
     private func rounds(
         of cursor: RouterCursor, _ body: ([Document]) async throws(QueryError) -> Void
     ) async throws(QueryError) {
         while !cursor.isFinished {
-            let batch = try await cursor.nextBatch(Self.roundDocuments, deadline: deadline)
+            let batch = try await cursor.nextBatch(Self.roundDocuments, context)
             if batch.isEmpty { break }
             var start = 0
             while start < batch.count {
@@ -90,11 +90,11 @@ private struct OutputWriter {
             if merge.isInsert { return try await insert(results, into: target) }
             let met = results
             // What its variables are made of may take long.
-            let statements = try await router.hereOrApart(deadline: deadline) { () throws(QueryError) in
+            let statements = try await router.hereOrApart(context) { () throws(QueryError) in
                 try met.map { (result) throws(QueryError) in try merge.statement(for: result) }
             }
             let reply = try await router.update(
-                command("update", target, ("updates", statements)))
+                makeCommand("update", target, ("updates", statements)))
             if let error = try router.firstWriteError(reply) {
                 guard error.code == .immutableField else { throw error }
                 throw QueryError(
@@ -114,7 +114,7 @@ private struct OutputWriter {
     /// - Throws: code 51183 unless an index keeps the fields unique, so that a result can meet one document at most.
     private func checkUnique(_ fields: [String], in target: Namespace) async throws(QueryError) {
         if fields == ["_id"] { return }
-        let descriptor = try await router.collection(target, fresh: true, deadline: deadline)
+        let descriptor = try await router.collection(target, fresh: true, context)
         let isUnique = descriptor?.indexes.contains { index in
             index.isUnique && index.partialFilter == nil && Set(index.key.names.map(\.string)) == Set(fields)
         }
@@ -127,7 +127,7 @@ private struct OutputWriter {
 
     func replace(_ target: Namespace, with cursor: RouterCursor) async throws(QueryError) {
         try router.refuseCatalogWrite(target)
-        let model = try await router.collection(target, fresh: true, deadline: deadline)
+        let model = try await router.collection(target, fresh: true, context)
         if model?.cappedLimits != nil {
             throw QueryError(ErrorCode(17152), "namespace '\(target)' is capped so it can't be used for $out")
         }
@@ -138,7 +138,7 @@ private struct OutputWriter {
                 temporary, options: model?.options ?? Document(), indexes: model?.indexes ?? [],
                 placement: model?.placement ?? .spread,
                 chunks: model.flatMap { $0.groups.count > 1 ? router.spreadChunks : nil }, state: .filling,
-                deadline: deadline)
+                context)
         else { throw QueryError(.namespaceExists, "Collection \(temporary) already exists.") }
         let lease = CatalogLease(router)
         lease.hold(CatalogEntry(new, state: .filling, since: 0))
@@ -147,10 +147,10 @@ private struct OutputWriter {
             try await rounds(of: cursor) { (results) async throws(QueryError) in
                 try await insert(results, into: temporary)
             }
-            try await router.replaceCollection(temporary, over: target, since: model, deadline: deadline)
+            try await router.replaceCollection(temporary, over: target, since: model, context)
         } catch {
             // What cannot be dropped now is dropped by others, see `resumeCatalogWork`.
-            _ = try? await router.dropCollection(temporary, deadline: deadline)
+            _ = try? await router.dropCollection(temporary, context)
             throw error
         }
     }
@@ -158,17 +158,17 @@ private struct OutputWriter {
     // MARK: Writing
 
     private func insert(_ documents: [Document], into target: Namespace) async throws(QueryError) {
-        let reply = try await router.insert(command("insert", target, ("documents", documents)))
+        let reply = try await router.insert(makeCommand("insert", target, ("documents", documents)))
         if let error = try router.firstWriteError(reply) { throw error }
     }
 
-    private func command(
+    private func makeCommand(
         _ name: String, _ target: Namespace, _ sequence: (name: String, documents: [Document])
     ) -> ClientCommand {
         var body: Document = [name: .text(target.collection), "ordered": false]
         if bypassesValidation { body.set("bypassDocumentValidation", true) }
         return ClientCommand(
             name: name, database: target.database, body: body,
-            sequences: [sequence], deadline: deadline)
+            sequences: [sequence], context)
     }
 }

@@ -13,14 +13,14 @@ extension Router {
         let request = try await apartIfMany(command, in: "ops") { () throws(QueryError) in try BulkRequest(command) }
         let variables = try await variables(of: command)
         let writer = BulkWriter(
-            router: self, request: request, session: command.session,
-            variables: variables, deadline: command.deadline!)
+            router: self, request: request,
+            variables: variables, command.context)
         try await writer.run()
         let cursor = try cursor(over: try await writer.replies(), namespace: "admin.$cmd.bulkWrite")
         let batchSize = try command.body.nested("cursor")?.count("batchSize")
         let first = try await firstReply(
             cursor, batchSize: batchSize.map { Int(clamping: $0) } ?? .max, isSingleBatch: false,
-            deadline: command.deadline!)
+            command.context)
         var builder = DocumentBuilder()
         for element in first where element.name != "ok" { builder.append(element: element) }
         let counts = writer.counts
@@ -48,22 +48,20 @@ private final class BulkWriter {
 
     private let router: Router
     private let request: BulkRequest
-    /// The client's; nil when it numbered nothing.
-    private let session: SessionStamp?
     private let variables: Document?
     private let options: WriteOptions
-    private let deadline: UInt64
+    private let context: CommandContext
 
     private(set) var counts = Counts()
     private var results: [(index: Int, reply: Document)] = []
 
-    init(router: Router, request: BulkRequest, session: SessionStamp?, variables: Document?, deadline: UInt64) {
+    init(router: Router, request: BulkRequest, variables: Document?, _ context: CommandContext) {
         self.router = router
         self.request = request
-        self.session = session
         self.variables = variables
         options = request.options
-        self.deadline = deadline
+        // Its deadline is none or the client's, and holds for statements about many documents too.
+        self.context = CommandContext(deadline: context.deadline, limit: context.deadline, session: context.session)
     }
 
     /// What the cursor gives out, in the order of the operations.
@@ -93,27 +91,27 @@ private final class BulkWriter {
     }
 
     private func insert(_ operations: [BulkOperation]) async throws(QueryError) {
-        let stamp = session ?? router.caller.takeSession()
-        defer { if session == nil { router.caller.giveBack(stamp) } }
+        let stamp = context.session ?? router.caller.takeSession()
+        defer { if context.session == nil { router.caller.giveBack(stamp) } }
         var batch = try await router.insertBatch(
             operations.map(\.statement), statementIDs: operations.map { request.statementIDs[$0.index] }, options)
         batch.part = request.part(of: operations[0])
         let writer = InsertWriter(
             router: router, namespace: request.namespaces[operations[0].namespace], batch: batch, stamp: stamp,
-            isClients: session != nil, options: options, deadline: deadline)
+            options: options, context)
         try await writer.run(ordered: request.isOrdered)
         counts.inserted += Int64(writer.stored)
         settle(operations, writer.errors.map { (operations[$0.index].index, $0.error) }) { _ in ["n": 1] }
     }
 
     private func change(_ operations: [BulkOperation]) async throws(QueryError) {
-        let stamp = session ?? router.caller.takeSession()
-        defer { if session == nil { router.caller.giveBack(stamp) } }
+        let stamp = context.session ?? router.caller.takeSession()
+        defer { if context.session == nil { router.caller.giveBack(stamp) } }
         let kind = operations[0].kind
         let writer = StatementWriter(
             router: router, operation: kind == .update ? .update : .delete,
-            namespace: request.namespaces[operations[0].namespace], stamp: stamp, isClients: session != nil,
-            variables: variables, options: options, deadline: deadline, limit: deadline)
+            namespace: request.namespaces[operations[0].namespace], stamp: stamp, variables: variables,
+            options: options, context)
         var statements: [WriteStatement] = []
         for operation in operations {
             statements.append(

@@ -14,11 +14,11 @@ extension Router {
     /// What the groups of a collection remember of a numbered write: each executed statement's result.
     func executed(
         _ stamp: SessionStamp, statementIDs: [Int32], part: Int32 = 0, of descriptor: CollectionDescriptor,
-        deadline: UInt64
+        _ context: CommandContext
     ) async throws(QueryError) -> [Int32: Document] {
         do throws(CommandFailure) {
             let questions = executedQuestions(stamp, statementIDs, nil, descriptor, part: part)
-            return try Self.executed(in: try await caller.ask(questions, deadline: deadline).replies())
+            return try Self.executed(in: try await caller.ask(questions, context).replies())
         } catch {
             throw error.queryError
         }
@@ -30,11 +30,11 @@ extension Router {
     /// - Throws: `stale` when another try has claimed the write: begin again, with the next number.
     func claim(
         _ stamp: SessionStamp, statementID: Int32, part: Int32 = 0, of descriptor: CollectionDescriptor,
-        deadline: UInt64
+        _ context: CommandContext
     ) async throws(CommandFailure) -> (claim: Claim, executed: (group: GroupID, result: Document)?) {
         var claim = Claim(attempt: caller.nextAttempt())
         let questions = executedQuestions(stamp, [statementID], claim.attempt, descriptor, part: part)
-        let replies = try await caller.ask(questions, deadline: deadline).replies()
+        let replies = try await caller.ask(questions, context).replies()
         for (group, reply) in zip(descriptor.groups, replies) {
             if let result = try Self.executed(in: [reply])[statementID] { return (claim, (group, result)) }
         }

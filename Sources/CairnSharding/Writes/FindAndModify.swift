@@ -7,7 +7,7 @@ extension Router {
     func findAndModify(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
         try refuseCatalogWrite(namespace)
-        let deadline = command.deadline!
+        let context = command.context
         let variables = try await variables(of: command)
         var command = command
         if let variables { command.body.set("let", .document(variables)) }
@@ -43,31 +43,31 @@ extension Router {
         var claim: Claim?
         var descriptor =
             isUpsert
-            ? try await collectionForWriting(namespace, deadline: deadline)
-            : try await collection(namespace, deadline: deadline)
+            ? try await collectionForWriting(namespace, context)
+            : try await collection(namespace, context)
         while let current = descriptor {
             do throws(CommandFailure) {
-                if let group = try await oneGroup(for: filter, given, in: current, deadline: deadline) {
+                if let group = try await oneGroup(for: filter, given, in: current, context) {
                     return Router.findAndModifyReply(
                         try await carryOut(
                             command.body, on: group, filter: filter, upsert: isUpsert, stamp, statementID, nil, current,
-                            deadline: deadline))
+                            context))
                 }
                 if isNumbered || hasFormerWrites(current), claim == nil {
                     let (new, executed) = try await self.claim(
-                        stamp, statementID: statementID, of: current, deadline: deadline)
+                        stamp, statementID: statementID, of: current, context)
                     if let executed {
                         // It has the whole answer under the number, and does nothing again.
                         return Router.findAndModifyReply(
                             try await carryOut(
                                 command.body, on: executed.group, filter: filter, upsert: isUpsert, stamp, statementID,
-                                new.attempt, current, deadline: deadline))
+                                new.attempt, current, context))
                     }
                     claim = new
                 }
                 if let (group, id) = try await firstMatch(
                     filter, sort: sort, given, hint: command.body["hint"], variables, in: current,
-                    confirming: claim?.confirmations ?? [], deadline: deadline)
+                    confirming: claim?.confirmations ?? [], context)
                 {
                     var body = command.body
                     var narrowed = filter.and(id: id)
@@ -78,12 +78,12 @@ extension Router {
                     }
                     let reply = try await carryOut(
                         body, on: group, filter: narrowed, upsert: false, stamp, statementID, claim?.attempt, current,
-                        deadline: deadline)
+                        context)
                     if case .document(let last)? = reply.body["lastErrorObject"], try last.countField("n") > 0 {
                         return Router.findAndModifyReply(reply)
                     }
                     races += 1
-                    guard races < Router.racesMax, clock.nanoseconds < deadline else {
+                    guard races < Router.racesMax, clock.nanoseconds < context.deadline else {
                         throw .error(QueryError(.writeConflict, "other writes were faster \(races) times"))
                     }
                     continue
@@ -93,15 +93,15 @@ extension Router {
                 return Router.findAndModifyReply(
                     try await carryOut(
                         command.body, on: Targeting.group(of: id, in: current), filter: filter.and(id: id),
-                        upsert: true, stamp, statementID, claim?.attempt, current, deadline: deadline))
+                        upsert: true, stamp, statementID, claim?.attempt, current, context))
             } catch {
                 guard case .stale = error else { throw error.queryError }
                 claim = nil
-                try await retries.next(self, deadline: deadline)
+                try await retries.next(self, context)
                 descriptor =
                     isUpsert
-                    ? try await collectionForWriting(namespace, fresh: true, deadline: deadline)
-                    : try await collection(namespace, fresh: true, deadline: deadline)
+                    ? try await collectionForWriting(namespace, fresh: true, context)
+                    : try await collection(namespace, fresh: true, context)
             }
         }
         return [
@@ -112,7 +112,7 @@ extension Router {
     /// Has one group carry the command out, with a filter of ours.
     private func carryOut(
         _ command: Document, on group: GroupID, filter: Document, upsert: Bool, _ stamp: SessionStamp,
-        _ statementID: Int32, _ attempt: UInt64?, _ descriptor: CollectionDescriptor, deadline: UInt64
+        _ statementID: Int32, _ attempt: UInt64?, _ descriptor: CollectionDescriptor, _ context: CommandContext
     ) async throws(CommandFailure) -> GroupReply {
         var body = command
         body.set("query", .document(filter))
@@ -120,16 +120,16 @@ extension Router {
         let request = GroupRequest(
             .findAndModify, collection: descriptor.id, epoch: descriptor.epoch, session: stamp,
             statementIDs: [statementID], attempt: attempt, body: body)
-        return try await caller.ask(Question(group, request, descriptor), deadline: deadline).reply()
+        return try await caller.ask(Question(group, request, descriptor), context).reply()
     }
 
     private func oneGroup(
-        for filter: Document, _ given: Document?, in descriptor: CollectionDescriptor, deadline: UInt64
+        for filter: Document, _ given: Document?, in descriptor: CollectionDescriptor, _ context: CommandContext
     ) async throws(CommandFailure) -> GroupID? {
         if descriptor.chunks.count == 1 { return descriptor.chunks[0].group }
         do throws(QueryError) {
             return try await group(
-                for: filter, in: descriptor, try descriptor.collation(asGiven: given), deadline: deadline)
+                for: filter, in: descriptor, try descriptor.collation(asGiven: given), context)
         } catch {
             throw .error(error)
         }
@@ -158,13 +158,13 @@ extension Router {
     /// The first document in the sort's order over all groups; without one in that of `_id`.
     private func firstMatch(
         _ filter: Document, sort: Document?, _ given: Document?, hint: Value?, _ variables: Document?,
-        in descriptor: CollectionDescriptor, confirming confirmations: [Question], deadline: UInt64
+        in descriptor: CollectionDescriptor, confirming confirmations: [Question], _ context: CommandContext
     ) async throws(CommandFailure) -> (group: GroupID, id: Value)? {
         let targets: Targets
         let order: SortSpecification
         do throws(QueryError) {
             let collation = try descriptor.collation(asGiven: given)
-            targets = try await self.targets(for: filter, in: descriptor, collation, deadline: deadline)
+            targets = try await self.targets(for: filter, in: descriptor, collation, context)
             if let sort, !sort.isEmpty {
                 order = try SortSpecification(parsing: sort, collation: collation)
             } else {
@@ -186,7 +186,7 @@ extension Router {
                 descriptor)
         }
         var best: (group: GroupID, document: Document)?
-        let replies = try await caller.ask(questions + confirmations, deadline: deadline).replies()
+        let replies = try await caller.ask(questions + confirmations, context).replies()
         for (group, reply) in zip(targets.groups, replies) {
             guard let document = reply.documents.first else { continue }
             if let former = best, try !order.isBefore(document, former.document) { continue }

@@ -22,7 +22,7 @@ extension Router {
         let isLarge =
             documents.count > Int(GroupRequest.statementsOfPart)
             || documents.reduce(0) { $0 + $1.byteCount } > GroupRequest.largeDocumentBytes
-        let deadline = isLarge && command.limit == nil ? .max : command.deadline!
+        let context = isLarge ? command.context.unhurried : command.context
         let ordered = command.body.flag("ordered") ?? true
         let options = WriteOptions(command.body)
         var batch = try await insertBatch(
@@ -32,8 +32,7 @@ extension Router {
         let stamp = command.session ?? command.routersStamp ?? caller.takeSession()
         defer { if command.session == nil { caller.giveBack(stamp) } }
         let writer = InsertWriter(
-            router: self, namespace: namespace, batch: batch, stamp: stamp, isClients: command.session != nil,
-            options: options, deadline: deadline)
+            router: self, namespace: namespace, batch: batch, stamp: stamp, options: options, context)
         try await writer.run(ordered: ordered)
         return try await reply(to: WriteOutcome(matched: Int64(writer.stored), errors: writer.errors))
     }
@@ -130,9 +129,7 @@ final class InsertWriter {
     private let namespace: Namespace
     private let batch: InsertBatch
     private let stamp: SessionStamp
-    /// Whether the client numbered the write, so that it may be a repetition of one that was carried out in part.
-    private let isClients: Bool
-    private let deadline: UInt64
+    private let context: CommandContext
     private let options: WriteOptions
     private var descriptor: CollectionDescriptor!
 
@@ -140,20 +137,19 @@ final class InsertWriter {
     private(set) var errors: [(index: Int, error: Document)] = []
 
     init(
-        router: Router, namespace: Namespace, batch: InsertBatch, stamp: SessionStamp, isClients: Bool,
-        options: WriteOptions, deadline: UInt64
+        router: Router, namespace: Namespace, batch: InsertBatch, stamp: SessionStamp,
+        options: WriteOptions, _ context: CommandContext
     ) {
         self.router = router
         self.options = options
         self.namespace = namespace
         self.batch = batch
         self.stamp = stamp
-        self.isClients = isClients
-        self.deadline = deadline
+        self.context = context
     }
 
     func run(ordered: Bool) async throws(QueryError) {
-        descriptor = try await router.collectionForWriting(namespace, deadline: deadline)
+        descriptor = try await router.collectionForWriting(namespace, context)
         if batch.documents.count == 1, batch.refusals.isEmpty { return try await sendOne(ordered: ordered) }
         var refused = batch.refusals.sorted { $0.key < $1.key }[...]
         if ordered {
@@ -188,7 +184,7 @@ final class InsertWriter {
     private func sendOne(ordered: Bool) async throws(QueryError) {
         var retries = StaleRetries()
         while true {
-            let result = await router.caller.ask(question(group(of: 0), [0], ordered: ordered), deadline: deadline)
+            let result = await router.caller.ask(question(group(of: 0), [0], ordered: ordered), context)
             do throws(CommandFailure) {
                 _ = try note(try result.reply(), [0])
                 return
@@ -206,7 +202,7 @@ final class InsertWriter {
         for (index, document) in batch.documents.enumerated() where document.byteCount > Update.documentBytesMax {
             suspects.insert(index)
         }
-        if isClients, !suspects.isEmpty {
+        if context.session != nil, !suspects.isEmpty {
             // A repetition: what the first try stored is no error and need not be sent again.
             let executed = try await executedStatements().intersection(indexes)
             if !executed.isEmpty {
@@ -277,7 +273,7 @@ final class InsertWriter {
                         ]), descriptor)
             }
             do throws(CommandFailure) {
-                for reply in try await router.caller.ask(questions, deadline: deadline).replies() {
+                for reply in try await router.caller.ask(questions, context).replies() {
                     for (count, document) in reply.documents.enumerated() {
                         if count & 1023 == 1023 { try? await router.makeWay(since: &turnBegan) }
                         guard let id = document["_id"] else { continue }
@@ -299,15 +295,15 @@ final class InsertWriter {
     /// Which documents of the batch a former try of the same command stored.
     private func executedStatements() async throws(QueryError) -> Set<Int> {
         let executed = try await router.executed(
-            stamp, statementIDs: batch.statementIDs, part: batch.part, of: descriptor, deadline: deadline)
+            stamp, statementIDs: batch.statementIDs, part: batch.part, of: descriptor, context)
         var indexes: Set<Int> = []
         for (index, id) in batch.statementIDs.enumerated() where executed[id] != nil { indexes.insert(index) }
         return indexes
     }
 
     private func refresh(_ retries: inout StaleRetries) async throws(QueryError) {
-        try await retries.next(router, deadline: deadline)
-        descriptor = try await router.collectionForWriting(namespace, fresh: true, deadline: deadline)
+        try await retries.next(router, context)
+        descriptor = try await router.collectionForWriting(namespace, fresh: true, context)
     }
 
     /// Sends documents to their groups, all groups at once, and notes what came of each.
@@ -334,7 +330,7 @@ final class InsertWriter {
                     parts.append((queue, part))
                     questions.append(question(groups[queue], part, ordered: ordered))
                 }
-                let results = await router.caller.ask(questions, deadline: deadline)
+                let results = await router.caller.ask(questions, context)
                 for (part, result) in zip(parts, results) {
                     if !errors.isEmpty { try await router.makeWay(since: &turnBegan) }
                     do throws(CommandFailure) {

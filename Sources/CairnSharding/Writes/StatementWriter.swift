@@ -15,10 +15,7 @@ final class StatementWriter {
     private let operation: GroupOperation
     private let namespace: Namespace
     private let stamp: SessionStamp
-    private let isClients: Bool
-    private var deadline: UInt64
-    /// As the client gave it; nil for none.
-    private let limit: UInt64?
+    private var context: CommandContext
     /// Values, no expressions: the groups take them as they are.
     private let variables: Document?
     private let options: WriteOptions
@@ -28,31 +25,28 @@ final class StatementWriter {
     private(set) var outcome = WriteOutcome()
 
     init(
-        router: Router, operation: GroupOperation, namespace: Namespace, stamp: SessionStamp, isClients: Bool,
-        variables: Document?, options: WriteOptions, deadline: UInt64, limit: UInt64?
+        router: Router, operation: GroupOperation, namespace: Namespace, stamp: SessionStamp,
+        variables: Document?, options: WriteOptions, _ context: CommandContext
     ) {
         self.router = router
         self.options = options
         self.operation = operation
         self.namespace = namespace
         self.stamp = stamp
-        self.isClients = isClients
         self.variables = variables
-        self.deadline = deadline
-        self.limit = limit
+        self.context = context
     }
 
     func run(_ statements: [WriteStatement], ordered: Bool) async throws(QueryError) {
         // As many documents as there are take as long as they take, and so do many statements.
-        if limit == nil, statements.count > Int(GroupRequest.statementsOfPart) || statements.contains(where: \.isMulti)
-        {
-            deadline = .max
+        if statements.count > Int(GroupRequest.statementsOfPart) || statements.contains(where: \.isMulti) {
+            context = context.unhurried
         }
         turnBegan = router.clock.nanoseconds
         try router.refuseCatalogWrite(namespace)
-        descriptor = try await router.collection(namespace, deadline: deadline)
+        descriptor = try await router.collection(namespace, context)
         if descriptor == nil, statements.contains(where: \.isUpsert) {
-            descriptor = try await router.collectionForWriting(namespace, deadline: deadline)
+            descriptor = try await router.collectionForWriting(namespace, context)
         }
         if descriptor == nil {
             try await checkAll(statements, ordered: ordered)
@@ -131,7 +125,7 @@ final class StatementWriter {
         guard let descriptor else { return nil }
         if descriptor.chunks.count == 1 { return descriptor.chunks[0].group }
         return try await router.group(
-            for: statement.filter, in: descriptor, collation(of: statement, in: descriptor), deadline: deadline)
+            for: statement.filter, in: descriptor, collation(of: statement, in: descriptor), context)
     }
 
     private func collation(
@@ -142,11 +136,11 @@ final class StatementWriter {
 
     /// After a group refused the epoch.
     private func refresh(_ retries: inout StaleRetries, forUpsert: Bool) async throws(QueryError) {
-        try await retries.next(router, deadline: deadline)
+        try await retries.next(router, context)
         descriptor =
             forUpsert
-            ? try await router.collectionForWriting(namespace, fresh: true, deadline: deadline)
-            : try await router.collection(namespace, fresh: true, deadline: deadline)
+            ? try await router.collectionForWriting(namespace, fresh: true, context)
+            : try await router.collection(namespace, fresh: true, context)
     }
 
     // MARK: statements with a group of their own
@@ -180,7 +174,7 @@ final class StatementWriter {
                     parts.append((queue, part))
                     questions.append(question)
                 }
-                let results = await router.caller.ask(questions, deadline: deadline)
+                let results = await router.caller.ask(questions, context)
                 for (part, result) in zip(parts, results) {
                     do throws(CommandFailure) {
                         try note(try result.reply(), part.statements)
@@ -283,14 +277,14 @@ final class StatementWriter {
         if let descriptor, router.hasFormerWrites(descriptor) {
             // Each group has all that was done in those of the former collection, and would count it.
             let executed = try await router.executed(
-                stamp, statementIDs: [statement.id], part: statement.part, of: descriptor, deadline: deadline)
+                stamp, statementIDs: [statement.id], part: statement.part, of: descriptor, context)
             do throws(CommandFailure) {
                 if let result = executed[statement.id], try note(formerTry: result, of: statement) { return }
             } catch { throw error.queryError }
         }
         while let descriptor {
             let groups = try await router.targets(
-                for: statement.filter, in: descriptor, collation(of: statement, in: descriptor), deadline: deadline
+                for: statement.filter, in: descriptor, collation(of: statement, in: descriptor), context
             ).groups.filter { !done.contains($0) }
             let questions = groups.map { group in
                 var question = question(
@@ -301,7 +295,7 @@ final class StatementWriter {
             }
             var isStale = false
             var failure: QueryError?
-            for (group, result) in zip(groups, await router.caller.ask(questions, deadline: deadline)) {
+            for (group, result) in zip(groups, await router.caller.ask(questions, context)) {
                 do throws(CommandFailure) {
                     let reply = try result.reply()
                     matched += try reply.body.countField("n")
@@ -321,7 +315,7 @@ final class StatementWriter {
                 // Another collection has the name, a copy of this one perhaps. What one group has done cannot be told
                 // there from what others have not.
                 let executed = try await router.executed(
-                    stamp, statementIDs: [statement.id], part: statement.part, of: descriptor, deadline: deadline)
+                    stamp, statementIDs: [statement.id], part: statement.part, of: descriptor, context)
                 guard matched == 0, executed.isEmpty else {
                     throw QueryError(
                         .queryPlanKilled,
@@ -344,12 +338,12 @@ final class StatementWriter {
             if try await group(of: statement) != nil { return try await send([statement], ordered: true) }
             let collation = try collation(of: statement, in: descriptor)
             let groups = try await router.targets(
-                for: statement.filter, in: descriptor, collation, deadline: deadline
+                for: statement.filter, in: descriptor, collation, context
             ).groups
             do throws(CommandFailure) {
-                if isClients || router.hasFormerWrites(descriptor), claim == nil {
+                if context.session != nil || router.hasFormerWrites(descriptor), claim == nil {
                     let (new, executed) = try await router.claim(
-                        stamp, statementID: statement.id, part: statement.part, of: descriptor, deadline: deadline)
+                        stamp, statementID: statement.id, part: statement.part, of: descriptor, context)
                     if let executed, try note(formerTry: executed.result, of: statement) { return }
                     claim = new
                 }
@@ -366,7 +360,7 @@ final class StatementWriter {
                     narrowed.set(Router.recordField, id)
                 }
                 let reply = try await router.caller.ask(
-                    question(group, [narrowed], of: [statement], claim?.attempt, ordered: true), deadline: deadline
+                    question(group, [narrowed], of: [statement], claim?.attempt, ordered: true), context
                 ).reply()
                 let matched = try reply.body.countField("n")
                 let refused = try reply.body.writeErrors()
@@ -374,7 +368,7 @@ final class StatementWriter {
                     return try note(reply, [statement])
                 }
                 races += 1
-                guard races < Router.racesMax, router.clock.nanoseconds < deadline else {
+                guard races < Router.racesMax, router.clock.nanoseconds < context.deadline else {
                     throw .error(QueryError(.writeConflict, "other writes were faster \(races) times"))
                 }
             } catch {
@@ -418,7 +412,7 @@ final class StatementWriter {
                 group,
                 GroupRequest(.find, collection: descriptor!.id, epoch: descriptor!.epoch, body: body), descriptor)
         }
-        let replies = try await router.caller.ask(questions + confirmations, deadline: deadline).replies()
+        let replies = try await router.caller.ask(questions + confirmations, context).replies()
         var best: (group: GroupID, document: Document)?
         for (group, reply) in zip(groups, replies) {
             guard let document = reply.documents.first else { continue }
@@ -448,7 +442,7 @@ final class StatementWriter {
                 var document = statement.document(filter: statement.filter.and(id: id), upsert: true)
                 if statement.isMulti { document.set("multi", .bool(false)) }
                 let result = await router.caller.ask(
-                    question(group, [document], of: [statement], attempt, ordered: true), deadline: deadline)
+                    question(group, [document], of: [statement], attempt, ordered: true), context)
                 do throws(CommandFailure) { return try note(try result.reply(), [statement]) } catch {
                     guard case .stale = error else { throw error.queryError }
                     // Whoever has claimed the write begins again with the claim.

@@ -1,0 +1,56 @@
+import CairnProtocol
+import CairnQuery
+
+/// What holds for all the work of one command: how long it may take, whose write it is, which moment it reads.
+///
+/// Every function that asks a group takes one and hands it on. The command's task is its interruption: whoever cancels
+/// the task ends the command.
+struct CommandContext: Sendable {
+    /// When to give up, by ``RouterClock/nanoseconds``.
+    var deadline: UInt64
+    /// The deadline that the client has set itself. Without one, work goes on for as long as it goes forward.
+    var limit: UInt64?
+    /// The client's number for a write that it may send again.
+    var session: SessionStamp?
+    /// The version at which groups are read; nil for one that the read chooses.
+    var readVersion: Version?
+
+    /// For work that no client waits for, and for steps that are bounded by their size.
+    static let endless = CommandContext(deadline: .max)
+
+    /// For a command with so much to do that only its client's limit ends it.
+    var unhurried: CommandContext {
+        var context = self
+        if limit == nil { context.deadline = .max }
+        return context
+    }
+
+    /// The same, ending at `end` at the latest.
+    func ending(by end: UInt64) -> CommandContext {
+        var context = self
+        context.deadline = min(deadline, end)
+        return context
+    }
+
+    /// The same, reading at `version`.
+    func reading(at version: Version) -> CommandContext {
+        var context = self
+        context.readVersion = version
+        return context
+    }
+
+    /// - Throws: code 11601 when the command was killed or its client is gone.
+    func checkInterruption() throws(QueryError) {
+        if Task.isCancelled { throw Router.interrupted }
+    }
+}
+
+extension Router {
+    /// For one step of the router's own work: it has a command's usual time from now.
+    var ownStep: CommandContext { CommandContext(deadline: clock.nanoseconds + options.commandNanoseconds) }
+
+    /// For one of many steps of a command. A step's writes are the router's, so they do not carry the client's number.
+    func step(of command: CommandContext) -> CommandContext {
+        command.limit.map { CommandContext(deadline: $0, limit: $0) } ?? ownStep
+    }
+}
