@@ -34,7 +34,7 @@ extension GroupRequest {
     var pauseFactorInBackground: UInt64? {
         switch operation {
         case .buildIndex: 18
-        case .insert, .adopt: documents.count > 1 && body["background"]?.asBool == true ? 60 : nil
+        case .insert, .adopt: documents.count > 1 && WriteBody(body).makesWay == true ? 60 : nil
         default: nil
         }
     }

@@ -38,18 +38,18 @@ extension DataGroup {
     /// Ends the read that came with a number, if it is still under way, or the write that is to go on. It is answered with an error, and
     /// its cursor is closed.
     func interrupt(_ request: GroupRequest) -> GroupReply {
-        guard let token = request.body["token"]?.int64Exactly.map({ UInt64(bitPattern: $0) }) else {
-            return GroupReply(body: ["found": false])
+        guard let token = InterruptBody(request.body).token else {
+            return InterruptBody.reply(wasFound: false)
         }
         if let interruption = running[token] {
             interruption.raise()
-            return GroupReply(body: ["found": true])
+            return InterruptBody.reply(wasFound: true)
         }
         let paused =
             held.first { $0.answer == nil && $0.waiting.request.token == token }?.waiting
             ?? unfinished.first { $0.request.token == token } ?? crowded.first { $0.request.token == token }
         paused?.isInterrupted = true
-        return GroupReply(body: ["found": .bool(paused != nil)])
+        return InterruptBody.reply(wasFound: paused != nil)
     }
 
     /// Goes on with a write that has been prepared, of which nothing is under way.

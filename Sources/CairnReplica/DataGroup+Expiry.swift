@@ -47,17 +47,16 @@ extension DataGroup {
         let before = clock.wallMilliseconds - step.afterSeconds * 1_000
         let request = GroupRequest(
             .expireDocuments, collection: step.collection, epoch: step.epoch,
-            body: [
-                "index": .int32(Int32(step.index.rawValue)), "before": .date(milliseconds: before),
-                "limit": .int32(Int32(options.expiryStepDocuments)),
-            ])
+            body: ExpireDocumentsBody(
+                index: step.index, beforeMilliseconds: before, documentsMax: options.expiryStepDocuments
+            ).document)
         execute(request) { [weak self] result in
             guard let self else { return }
             expiry.isUnderWay = false
             var hasMore = false
             if case .success(let reply) = result {
-                expiry.deleted += reply.body["n"]?.int64Exactly ?? 0
-                hasMore = reply.body["more"]?.asBool ?? false
+                expiry.deleted += ExpireDocumentsReply(reply.body).deleted
+                hasMore = ExpireDocumentsReply(reply.body).hasMore
             }
             // An index that is gone, changed or out of reach is met again in the next pass, as it is then. The next step is
             // asked for with the next tick, or at once while there is something to delete.

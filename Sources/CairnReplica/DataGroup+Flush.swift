@@ -65,16 +65,15 @@ extension DataGroup {
     }
 
     /// Looks through the records of sessions, some at a time.
-    private func expireSessions(after last: Value?) {
+    private func expireSessions(after last: Binary?) {
         let wall = clock.wallMilliseconds
-        var body: Document = [
-            "before": .int64(wall - options.sessionResultsMilliseconds),
-            "forget": .int64(wall - options.sessionMilliseconds),
-        ]
-        if let last { body.set("after", last) }
-        execute(GroupRequest(.expireSessions, collection: .system, body: body)) { [weak self] result in
+        let body = ExpireSessionsBody(
+            resultsBefore: wall - options.sessionResultsMilliseconds,
+            sessionsBefore: wall - options.sessionMilliseconds,
+            resume: last)
+        execute(GroupRequest(.expireSessions, collection: .system, body: body.document)) { [weak self] result in
             // What cannot be done now is done in a minute.
-            guard case .success(let reply) = result, let next = reply.body["next"] else { return }
+            guard case .success(let reply) = result, let next = ExpireSessionsReply(reply.body).resume else { return }
             self?.later { [weak self] in self?.expireSessions(after: next) }
         }
     }

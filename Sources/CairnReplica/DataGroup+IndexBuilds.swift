@@ -25,8 +25,8 @@ extension DataGroup {
 
     /// To be called for every step that is asked for from outside.
     func noteIndexBuild(_ request: GroupRequest) {
-        guard let number = request.body["index"]?.int64Exactly.flatMap({ UInt16(exactly: $0) }) else { return }
-        let index = IndexBuilds.Index(collection: request.collection, index: IndexID(number))
+        guard let id = BuildIndexBody(request.body).index else { return }
+        let index = IndexBuilds.Index(collection: request.collection, index: id)
         indexBuilds.waitingSince[index] = clock.nanoseconds
     }
 
@@ -52,16 +52,15 @@ extension DataGroup {
         }
     }
 
-    private func build(_ index: IndexBuilds.Index, epoch: UInt64, resume: Value?) {
-        var body: Document = ["index": .int32(Int32(index.index.rawValue))]
-        if let resume { body.set("resume", resume) }
+    private func build(_ index: IndexBuilds.Index, epoch: UInt64, resume: Binary?) {
+        let body = BuildIndexBody(index: index.index, resume: resume).document
         indexBuilds.isUnderWay = true
         indexBuilds.steps += 1
         let request = GroupRequest(.buildIndex, collection: index.collection, epoch: epoch, body: body)
         carryOut(request) { [weak self] result in
             guard let self else { return }
             indexBuilds.isUnderWay = false
-            guard case .success(let reply) = result, reply.body["done"]?.asBool != true, let next = reply.body["resume"]
+            guard case .success(let reply) = result, let next = StepReply(reply.body).resume
             else {
                 // Finished, or not to be had now: documents that a unique index cannot have, a new epoch, a lost office.
                 indexBuilds.waitingSince[index] = clock.nanoseconds

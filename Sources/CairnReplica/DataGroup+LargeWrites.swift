@@ -76,5 +76,5 @@ extension DataGroup {
 
 extension GroupRequest {
     /// Whether it fills a collection's copy, which has a pace of its own, or has to catch up with clients.
-    fileprivate var isForCopy: Bool { body["background"] != nil }
+    fileprivate var isForCopy: Bool { WriteBody(body).makesWay != nil }
 }

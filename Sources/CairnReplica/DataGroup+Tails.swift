@@ -19,28 +19,24 @@ extension DataGroup {
 
     /// How long a read is ready to wait; nil for one that is not.
     func patience(of request: GroupRequest) -> UInt64? {
-        guard request.operation == .find, let place = request.body["tail"]?.asDocument,
-            let milliseconds = place["awaitMilliseconds"]?.int64Exactly, milliseconds > 0
+        guard request.operation == .find, let milliseconds = ReadBody(request.body).tail?.awaitMilliseconds,
+            milliseconds > 0
         else { return nil }
-        return UInt64(milliseconds).multipliedReportingOverflow(by: 1_000_000).partialValue
+        return milliseconds.multipliedReportingOverflow(by: 1_000_000).partialValue
     }
 
     func executeTail(
         _ request: GroupRequest, until end: UInt64, _ completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
     ) {
-        var request = request
-        var place = request.body["tail"]?.asDocument?.removing("awaitMilliseconds") ?? Document()
-        request.body.set("tail", .document(place))
-        execute(request) { [weak self] result in
+        let first = request.reading(after: ReadBody(request.body).tail?.position ?? 0)
+        execute(first) { [weak self] result in
             guard let self, case .success(let reply) = result, reply.documents.isEmpty, clock.nanoseconds < end,
-                tails.count < options.tailsMax, let next = reply.body["next"]?.int64Exactly
+                tails.count < options.tailsMax, case let found = TailReply(reply.body), let next = found.next,
+                let position = try? found.position()
             else { return completion(result) }
             // What was looked at need not be looked at again.
-            if let position = reply.body["position"] { place.set("after", position) }
-            request.body.set("tail", .document(place))
-            park(
-                Tail(
-                    request: request, next: UInt64(next), endsAt: end, reply: reply, completion: completion))
+            let again = request.reading(after: position)
+            park(Tail(request: again, next: next, endsAt: end, reply: reply, completion: completion))
         }
     }
 
@@ -76,5 +72,15 @@ extension DataGroup {
     private func resume(_ number: UInt64) {
         guard let tail = tails.removeValue(forKey: number) else { return }
         executeTail(tail.request, until: tail.endsAt, tail.completion)
+    }
+}
+
+extension GroupRequest {
+    /// The same read of a capped collection from that place on, without waiting.
+    fileprivate func reading(after position: UInt64) -> GroupRequest {
+        var (request, body) = (self, ReadBody(body))
+        body.tail = TailPlace(after: position)
+        request.body = body.document
+        return request
     }
 }

@@ -21,12 +21,12 @@ package struct BareRequests: Sendable {
     /// - Parameter answer: called once, on that loop, with what went wrong, if anything did.
     package func insert(_ document: Document, answer: @escaping @Sendable (_ error: String?) -> Void) {
         let request = GroupRequest(.insert, collection: home.collection, epoch: home.epoch, documents: [document])
-        send(request, answer: answer) { $0.body["n"]?.int64Exactly == 1 ? nil : "not inserted: \($0.body)" }
+        send(request, answer: answer) { (try? WriteReply($0.body).matched()) == 1 ? nil : "not inserted: \($0.body)" }
     }
 
     /// Reads the document that has the `_id`; as ``insert(_:answer:)``.
     package func find(id: Value, answer: @escaping @Sendable (_ error: String?) -> Void) {
-        let body: Document = ["filter": .document(["_id": id])]
+        let body = FindBody(filter: ["_id": id]).document
         let request = GroupRequest(.find, collection: home.collection, epoch: home.epoch, body: body)
         send(request, answer: answer) { $0.documents.count == 1 ? nil : "no document has the _id \(id)" }
     }

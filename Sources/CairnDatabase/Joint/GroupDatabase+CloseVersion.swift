@@ -15,7 +15,7 @@ extension GroupDatabase {
         guard let version = request.readVersion else { throw QueryError(.badValue, "no version to close") }
         // What was acknowledged has been applied here, and a read must see it.
         guard engine.lastVersion <= version else {
-            return Evaluation(.answer(.reply(GroupReply(body: ["newest": Self.value(of: engine.lastVersion)]))))
+            return Evaluation(.answer(.reply(GroupReply(ClosedVersionReply(newest: engine.lastVersion)))))
         }
         guard
             version <= evaluator.clock.last
@@ -23,8 +23,7 @@ extension GroupDatabase {
         else { throw GroupFailure.unavailable("version \(version) is too far ahead of this node's clock") }
         let (last, position) = try evaluator.close(version)
         return Evaluation(
-            .answer(.reply(GroupReply(body: ["last": Self.value(of: last)]))), restsOn: position)
+            .answer(.reply(GroupReply(ClosedVersionReply(last: last)))), restsOn: position)
     }
 
-    private static func value(of version: Version) -> Value { .int64(Int64(bitPattern: version.rawValue)) }
 }

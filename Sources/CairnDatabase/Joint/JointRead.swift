@@ -80,8 +80,8 @@ public struct JointRead: Sendable {
     private static func answer(_ result: QueryResult) -> GroupAnswer {
         guard case .firstBatch(let documents, nil, let version) = result else { return .reply(unfinished) }
         return .reply(
-            GroupReply(body: ["version": .int64(Int64(bitPattern: version.rawValue))], documents: documents))
+            GroupReply(CursorReply(wholeAt: version), documents: documents))
     }
 
-    private static let unfinished = GroupReply(body: ["unfinished": true])
+    private static let unfinished = GroupReply(CursorReply.unfinished)
 }

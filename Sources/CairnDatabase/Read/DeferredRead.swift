@@ -63,7 +63,7 @@ public struct DeferredRead: Sendable {
         }
         guard !isLong, request.documents.count <= 1 else { return false }
         if request.operation == .insert { return true }
-        let filter = (request.documents.first?["q"] ?? request.body["filter"] ?? request.body["query"])?.asDocument
+        let filter = request.documents.first?["q"]?.asDocument ?? ReadBody(request.body).filter
         return filter?["_id"].map(KeySpace.isPlainID) ?? false
     }
 

@@ -37,7 +37,7 @@ extension GroupDatabase {
             if request.operation == .aggregate || request.operation == .explain {
                 query.joined = try joinedCollections(request)
             }
-            if version == nil, request.body["settled"] != nil {
+            if version == nil, ReadBody(request.body).wantsSettledVersion {
                 query.settled = evaluator?.settledVersion(nowMilliseconds: context.nowMilliseconds)
             }
             if mode == .any { return answer(try reply(to: query, with: query.run())) }
@@ -99,10 +99,10 @@ extension GroupDatabase {
         _ mode: ReadMode
     ) throws -> GroupReply? {
         // Most others are told from it by this alone.
-        guard request.body["filter"]?.asDocument?.first?.isNamed("_id") == true else { return nil }
+        guard ReadBody(request.body).filter?.first?.isNamed("_id") == true else { return nil }
         let arguments = try FindArguments(request.body)
         guard arguments.sort == nil, arguments.projection == nil, arguments.skip == 0, arguments.hint == nil,
-            arguments.batchSize != 0, request.body["tail"] == nil, !arguments.returnsKey,
+            arguments.batchSize != 0, ReadBody(request.body).tail == nil, !arguments.returnsKey,
             !arguments.showsRecordID, let condition = arguments.filter.first, condition.isNamed("_id"),
             condition.bytes.count + 5 == arguments.filter.byteCount
         else { return nil }
@@ -112,7 +112,7 @@ extension GroupDatabase {
             return nil
         }
         let slot = collection.makeRecordKey(id: id, in: &keyScratch)
-        let body = cursorBody(0, version: version ?? engine.lastVersion)
+        let body = CursorReply(cursor: 0, version: version ?? engine.lastVersion).document
         guard collection.owned.contains(slot) else { return GroupReply(body: body) }
         let bytes: ArraySlice<UInt8>?
         if mode == .any {
@@ -123,18 +123,6 @@ extension GroupDatabase {
         }
         collection.idUse.note(now: context.nowMilliseconds)
         return GroupReply(body: body, documents: bytes.map { [Document(trusted: $0)] } ?? [])
-    }
-
-    /// - Parameters:
-    ///   - cursor: 0 for none.
-    ///   - settled: until which version the answer is the same, for a router that asked.
-    private func cursorBody(_ cursor: Int64, version: Version, settled: Version? = nil) -> Document {
-        var body = DocumentBuilder(capacity: 80)
-        body.append("cursor", cursor)
-        body.append("exhausted", cursor == 0)
-        body.append("version", Int64(bitPattern: version.rawValue))
-        if let settled { body.append("settled", Int64(bitPattern: settled.rawValue)) }
-        return body.finish()
     }
 
     /// Turns what a query found into its answer, and takes its cursor in.
@@ -151,16 +139,13 @@ extension GroupDatabase {
                 id = try cursors.add(cursor, now: query.context.monotonicMilliseconds, engine: engine)
             }
             return GroupReply(
-                body: cursorBody(id, version: version, settled: query.settled), documents: documents)
+                CursorReply(cursor: id, version: version, settled: query.settled), documents: documents)
         }
     }
 
     private func statisticsOfNothing(_ request: GroupRequest) throws -> GroupReply {
         if catalog.dropped.contains(request.collection) { throw GroupFailure.droppedCollection }
-        return GroupReply(body: [
-            "count": .int64(0), "size": .int64(0), "avgObjSize": .int64(0), "storageSize": .int64(0),
-            "totalIndexSize": .int64(0), "indexes": [],
-        ])
+        return GroupReply(SizesReply(count: 0, size: 0, storageSize: 0, indexes: []))
     }
 
     // MARK: - Cursors
@@ -168,7 +153,8 @@ extension GroupDatabase {
     private func getMore(
         _ request: GroupRequest, _ context: EvaluationContext, _ mode: ReadMode
     ) throws -> Evaluation {
-        let id = request.body["cursor"]?.int64Exactly ?? 0
+        let asked = GetMoreBody(request.body)
+        let id = asked.cursor
         guard let cursor = cursors.use(id, now: context.monotonicMilliseconds) else {
             throw QueryError(.cursorNotFound, "cursor id \(id) not found")
         }
@@ -176,21 +162,18 @@ extension GroupDatabase {
             cursors.remove(id, engine: engine)
             throw QueryError(.queryPlanKilled, "collection dropped")
         }
-        var count = try request.body["batchSize"].map { try FindArguments.count($0, "batchSize") } ?? Int.max
-        if count == 0 { count = Int.max }
-        let read = DeferredRead(.more(cursor, id: id, count: count), isLong: cursor.isLong)
+        let read = DeferredRead(.more(cursor, id: id, count: try asked.batchSize() ?? .max), isLong: cursor.isLong)
         guard mode == .any else { return Evaluation(.deferred(read)) }
         return Evaluation(.answer(conclude(read.run(), context)!))
     }
 
     private func killCursors(_ request: GroupRequest) -> GroupReply {
-        var killed: [Value] = []
-        var unknown: [Value] = []
-        for value in request.body["cursors"]?.asArray ?? [] {
-            guard let id = value.int64Exactly else { continue }
-            if cursors.remove(id, engine: engine) { killed.append(.int64(id)) } else { unknown.append(.int64(id)) }
+        var killed: [Int64] = []
+        var unknown: [Int64] = []
+        for id in KillCursorsBody(request.body).cursors {
+            if cursors.remove(id, engine: engine) { killed.append(id) } else { unknown.append(id) }
         }
-        return GroupReply(body: ["killed": .array(BSONArray(killed)), "unknown": .array(BSONArray(unknown))])
+        return KillCursorsBody.reply(killed: killed, unknown: unknown)
     }
 
     // MARK: - Deferred reads
@@ -232,7 +215,7 @@ extension GroupDatabase {
                 if isExhausted { cursors.remove(id, engine: engine) }
                 return .reply(
                     GroupReply(
-                        body: cursorBody(isExhausted ? 0 : id, version: cursor.version), documents: documents))
+                        CursorReply(cursor: isExhausted ? 0 : id, version: cursor.version), documents: documents))
             }
         } catch {
             // What was read before the error is lost, so nothing may go on from here.

@@ -94,14 +94,11 @@ extension Query {
     var joinedCollections: JoinedCollections? { joined.isEmpty ? nil : JoinedCollections(joined, for: self) }
 
     func aggregate() throws -> QueryResult {
-        let body = request.body
-        var batchSize: Int?
-        if let given = body["batchSize"] ?? body["cursor"]?.asDocument?["batchSize"] {
-            batchSize = try FindArguments.count(given, "batchSize")
-        }
+        let body = AggregateBody(request.body)
+        let batchSize = try body.batchSize()
         // What goes on to other stages may be larger than what a client can be given.
-        let documentBytesMax = body["isAnswer"]?.isTruthy == true ? Pipeline.answerBytesMax : Self.sentBytesMax
-        let (source, pipeline) = try aggregateSource(body, countsEqual: !joined.isEmpty)
+        let documentBytesMax = body.isAnswer ? Pipeline.answerBytesMax : Self.sentBytesMax
+        let (source, pipeline) = try aggregateSource(body.document, countsEqual: !joined.isEmpty)
         noteUse(of: source.plan)
         if let counted = try countedAggregate(source, pipeline) {
             return try firstBatch(of: counted, batchSize: batchSize, documentBytesMax: documentBytesMax)
@@ -120,7 +117,7 @@ extension Query {
     /// other.
     private func countedAggregate(_ source: QueryStream, _ pipeline: Pipeline) throws -> sending AggregateStream? {
         // With a hint the documents of that index are meant.
-        guard source.filter.isAlwaysTrue, request.body["hint"] == nil, !pipeline.startsWithDocuments,
+        guard source.filter.isAlwaysTrue, !AggregateBody(request.body).hasHint, !pipeline.startsWithDocuments,
             pipeline.takingAll(0) != nil, let totals = try totals(in: makeView()),
             let (pipeline, document) = pipeline.takingAll(totals.documents)
         else { return nil }
@@ -134,13 +131,7 @@ extension Query {
     func aggregateSource(
         _ body: Document, countsEqual: Bool = false
     ) throws -> sending (source: QueryStream, pipeline: Pipeline) {
-        var stages: [Document] = []
-        for value in body["pipeline"]?.asArray ?? [] {
-            guard let stage = value.asDocument else {
-                throw QueryError(.typeMismatch, "Each element of the 'pipeline' array must be an object")
-            }
-            stages.append(stage)
-        }
+        let stages = try AggregateBody(body).stages()
         let arguments = try FindArguments(body)
         let context = queryContext(of: arguments)
         let pipeline = try Pipeline(parsing: stages, context: context, allowsInternal: true)

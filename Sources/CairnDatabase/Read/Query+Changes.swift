@@ -9,10 +9,11 @@ extension Query {
     /// One page of what a copy of the collection lacks. The group keeps nothing between two pages: the next one begins at the key
     /// at which this one ended, on whichever replica leads then.
     func changes() throws -> GroupReply {
-        let share = try CopyShare(of: request)
+        let asked = CopyBody(request.body)
+        let share = try asked.share()
         let space =
             share == .sessions ? SystemKey.prefix(.session) : KeySpace.prefix(collection.id, .records)
-        let lower = space + (request.body["resume"]?.asBinary?.data ?? [])
+        let lower = space + (asked.resume?.data ?? [])
         let next = try walk(from: lower, to: ByteOrder.successor(ofPrefix: space)!)
         let limit = makeView().limit
         var documents: [Document] = []
@@ -44,23 +45,17 @@ extension Query {
             }
             bytes += documents.last!.byteCount
         }
-        var body = DocumentBuilder()
-        body.append("done", end == nil)
-        body.append("scanned", Int32(scanned))
-        if let end {
-            body.append("resume", .binary(Binary(end.dropFirst(KeySpace.prefixBytes))))
-            if share != .sessions {
-                body.append("slots", Int32(makeView().slots(of: collection, before: end)))
-            }
-        }
-        return GroupReply(body: body.finish(), documents: documents)
+        let slots = share == .sessions ? nil : end.map { makeView().slots(of: collection, before: $0) }
+        return GroupReply(
+            StepReply(scanned: scanned, resume: end?.dropFirst(KeySpace.prefixBytes), slots: slots),
+            documents: documents)
     }
 
     /// The keys of a range in order, each with its value: all, or those that were written or deleted after a version.
     private func walk(
         from lower: [UInt8], to upper: [UInt8]
     ) throws -> () throws -> (key: ArraySlice<UInt8>, value: ArraySlice<UInt8>?)? {
-        guard let since = request.body["since"]?.int64Exactly.map({ Version(rawValue: UInt64(bitPattern: $0)) }) else {
+        guard let since = CopyBody(request.body).since else {
             let cursor = try makeView().range(lower: lower[...], upper: upper[...])
             return { try cursor.next() ? (cursor.key, cursor.value) : nil }
         }

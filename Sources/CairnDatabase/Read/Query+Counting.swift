@@ -12,7 +12,7 @@ extension Query {
         let n: Int
         if arguments.meansEverything {
             let (totals, isCounted) = try countRecords()
-            let body: Document = ["n": .int64(Int64(arguments.wantedOf(totals)))]
+            let body = CountReply(count: arguments.wantedOf(totals)).document
             return GroupReply(body: isCounted ? Self.body(body, counted: totals) : body)
         } else {
             let stream = try QueryStream(
@@ -21,7 +21,7 @@ extension Query {
             noteUse(of: stream.plan)
             n = try sharedCount(stream, arguments) ?? stream.count()
         }
-        return GroupReply(body: ["n": .int64(Int64(n))])
+        return GroupReply(CountReply(count: n))
     }
 
     /// How much the group has of the collection, if that was noted with each change.
@@ -86,7 +86,7 @@ extension Query {
     }
 
     func distinct() throws -> GroupReply {
-        guard let key = request.body["key"]?.stringValue else {
+        guard let key = try FindBody(request.body).distinctKey else {
             throw QueryError(.typeMismatch, "distinct needs a key, which is a string")
         }
         var arguments = try FindArguments(request.body)
@@ -103,15 +103,22 @@ extension Query {
         } else {
             while let document = try stream.next() { try values.add(document) }
         }
-        return GroupReply(body: ["values": .array(BSONArray(values.values))])
+        return GroupReply(DistinctReply(values: values.values))
     }
 
     // MARK: - statistics, validate
 
     /// Counts what the group holds of a collection. Asked of any epoch: operators and the catalog want to know too.
     func statistics() throws -> GroupReply {
-        if request.body["usage"]?.isTruthy == true { return usage() }
-        if let wish = request.body["plans"] { return plans(wish == "forget") }
+        switch StatisticsBody(request.body).subject {
+        case .sizes: try sizes()
+        case .indexUses: usage()
+        case .plans: plans(false)
+        case .forgetPlans: plans(true)
+        }
+    }
+
+    private func sizes() throws -> GroupReply {
         let view = makeView()
         let known = try totals(in: view)
         var records = try measure(KeySpace.prefix(collection.id, .records), view, entriesMax: known == nil ? .max : nil)
@@ -119,27 +126,14 @@ extension Query {
             if records.count > 0 { records.keyBytes = records.keyBytes * known.documents / records.count }
             (records.count, records.valueBytes) = (known.documents, known.bytes)
         }
-        var indexes: [Value] = []
-        var indexBytes: Int64 = 0
-        for index in collection.indexes {
+        let indexes = try collection.indexes.map { index -> SizesReply.Index in
             let entries = try measure(index.prefix, view)
-            indexBytes += entries.keyBytes
-            var builder = DocumentBuilder()
-            builder.append("id", Int32(index.id.rawValue))
-            builder.append("name", index.descriptor.name)
-            builder.append("ready", index.isReady)
-            builder.append("entries", entries.count)
-            builder.append("size", entries.keyBytes)
-            indexes.append(.document(builder.finish()))
+            return (index.id, index.descriptor.name, index.isReady, entries.count, entries.keyBytes)
         }
-        var body = DocumentBuilder()
-        body.append("count", records.count)
-        body.append("size", records.valueBytes)
-        body.append("avgObjSize", records.count == 0 ? 0 : records.valueBytes / records.count)
-        body.append("storageSize", records.keyBytes + records.valueBytes)
-        body.append("totalIndexSize", indexBytes)
-        body.append("indexes", BSONArray(indexes))
-        return GroupReply(body: body.finish())
+        return GroupReply(
+            SizesReply(
+                count: records.count, size: records.valueBytes, storageSize: records.keyBytes + records.valueBytes,
+                indexes: indexes))
     }
 
     /// How often queries went by each index, counted by this replica.
@@ -147,30 +141,27 @@ extension Query {
         let uses =
             [(collection.descriptor.idIndexName, true, collection.idUse)]
             + collection.indexes.filter { !$0.descriptor.isInternal }.map { ($0.descriptor.name, $0.isReady, $0.use) }
-        let indexes = uses.map { name, isReady, use -> Value in
+        let counted = uses.map { name, isReady, use -> IndexUsesReply.Use in
             let (count, since) = use.read(now: context.nowMilliseconds)
-            return .document([
-                "name": .string(BSONString(name)), "ready": .bool(isReady), "ops": .int64(count),
-                "since": .date(milliseconds: since),
-            ])
+            return (name, isReady, count, since)
         }
-        return GroupReply(body: ["indexes": .array(BSONArray(indexes))])
+        return GroupReply(IndexUsesReply(uses: counted))
     }
 
     /// Which indexes this replica remembers for queries of which shape.
     private func plans(_ forgets: Bool) -> GroupReply {
         if forgets { collection.planCache.removeAll() }
-        let plans = collection.planCache.all.map { shape, entry -> Value in
-            .document([
+        let plans = collection.planCache.all.map { shape, entry -> Document in
+            [
                 "createdFromQuery": [
                     "query": .document(entry.filter), "sort": .document(entry.sort), "projection": [:],
                 ],
                 "queryHash": Value(shape.text), "planCacheKey": Value(shape.text), "isActive": true,
                 "works": .int64(Int64(entry.entries)), "uses": .int64(entry.uses),
                 "indexName": Value(collection.index(entry.index)?.descriptor.name ?? ""),
-            ])
+            ]
         }
-        return GroupReply(body: ["plans": .array(BSONArray(plans))])
+        return GroupReply(PlansReply(plans: plans))
     }
 
     /// Entries that are looked at to know how large they are on average.
@@ -208,33 +199,19 @@ extension Query {
         let view = makeView()
         let (records, invalid) = try checkDocuments(view)
         let known = try totals(in: view)
-        var isValid = invalid == 0 && (known ?? records) == records
-        var totalMissing: Int64 = 0
-        var totalExtra: Int64 = 0
-        var results: [Value] = []
+        var indexes: [ValidationReply.Index] = []
         for index in collection.indexes where index.isMaintained && index.descriptor.predecessor == nil {
             let found = try compare(index, view)
-            isValid = isValid && found.missing == 0 && found.extra == 0
-            totalMissing += found.missing
-            totalExtra += found.extra
-            results.append(
-                .document([
-                    "name": .string(BSONString(index.descriptor.name)), "entries": .int64(found.entries),
-                    "missing": .int64(found.missing), "extra": .int64(found.extra),
-                ]))
+            indexes.append((index.descriptor.name, found.entries, found.missing, found.extra))
         }
-        var body: Document = [
-            "nrecords": .int64(records.documents), "invalid": .int64(invalid), "missing": .int64(totalMissing),
-            "extra": .int64(totalExtra), "indexes": .array(BSONArray(results)),
-        ]
-        if collection.cappedLimits != nil {
-            let order = try checkOrder(view)
-            isValid = isValid && order == (0, 0)
-            body.set("order", ["missing": .int64(order.missing), "extra": .int64(order.extra)])
-        }
-        if let known { body.set("noted", .int64(known.documents)) }
-        body.set("valid", .bool(isValid))
-        return GroupReply(body: body)
+        let order = collection.cappedLimits == nil ? nil : try checkOrder(view)
+        let isValid =
+            invalid == 0 && (known ?? records) == records && order ?? (0, 0) == (0, 0)
+            && indexes.allSatisfy { $0.missing == 0 && $0.extra == 0 }
+        return GroupReply(
+            ValidationReply(
+                records: records.documents, invalid: invalid, indexes: indexes, order: order, noted: known?.documents,
+                isValid: isValid))
     }
 
     private func documents(in view: ReadView) throws -> RangeCursor {

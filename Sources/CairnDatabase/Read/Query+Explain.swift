@@ -15,10 +15,11 @@ private enum ExplainVerbosity: String {
 extension Query {
     /// Tells how a command would find its documents, and with more than `queryPlanner` finds them to count. Nothing is written.
     func explain() throws -> GroupReply {
-        guard let command = request.body["command"]?.asDocument, let first = command.first else {
+        let asked = ExplainBody(request.body)
+        guard let command = asked.command, let first = command.first else {
             throw QueryError(.failedToParse, "explain needs a command")
         }
-        let verbosity = request.body["verbosity"]?.stringValue.flatMap(ExplainVerbosity.init) ?? .allPlansExecution
+        let verbosity = asked.verbosity.flatMap(ExplainVerbosity.init) ?? .allPlansExecution
         // Trying the other plans has a limit of its own.
         if verbosity == .allPlansExecution, documentsMax != nil { throw ReadLimit.Reached() }
         let name = first.name.string

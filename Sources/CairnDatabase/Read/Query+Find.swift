@@ -5,7 +5,7 @@ import CairnStorage
 extension Query {
     func find() throws -> QueryResult {
         let arguments = try FindArguments(request.body)
-        if let place = request.body["tail"]?.asDocument { return .reply(try tail(arguments, place)) }
+        if let place = ReadBody(request.body).tail { return .reply(try tail(arguments, place)) }
         let view = makeView()
         let stream = try QueryStream(
             view: view, collection: collection, arguments: arguments,

@@ -3,7 +3,7 @@ import CairnQuery
 
 /// The other collections that a pipeline joins with, where the group that runs it has them whole: nothing has to travel then.
 ///
-/// The request says which they are, `joined: [{name, id, epoch}]`. All are read at the version of the pipeline's own collection.
+/// The request says which they are. All are read at the version of the pipeline's own collection.
 struct JoinedCollections: Sendable {
     private let collections: [String: CollectionState]
     private var query: Query
@@ -85,11 +85,8 @@ struct JoinedCollections: Sendable {
         var query = query
         query.collection = collection
         if !hasLimit { query.documentsMax = nil }
-        var body: Document = [
-            "pipeline": .array(BSONArray(pipeline.map(Value.document))), "let": .document(request.variables),
-        ]
-        if let collation = request.collation { body.append("collation", .document(collation)) }
-        let (source, rest) = try query.aggregateSource(body)
+        let body = AggregateBody(stages: pipeline, variables: request.variables, collation: request.collation)
+        let (source, rest) = try query.aggregateSource(body.document)
         return AggregateStream(source: source, pipeline: rest)
     }
 }
@@ -109,12 +106,8 @@ extension GroupDatabase {
         of request: GroupRequest, find: (CollectionID, _ epoch: UInt64) throws -> CollectionState
     ) throws -> [String: CollectionState] {
         var collections: [String: CollectionState] = [:]
-        for value in request.body["joined"]?.asArray ?? [] {
-            guard let entry = value.asDocument, let name = entry["name"]?.stringValue,
-                let id = entry["id"]?.int64Exactly.flatMap(UInt32.init(exactly:)),
-                let epoch = entry["epoch"]?.int64Exactly.flatMap(UInt64.init(exactly:))
-            else { throw QueryError(.badValue, "a joined collection needs a name, an id and an epoch") }
-            collections[name] = try find(CollectionID(id), epoch)
+        for joined in try ReadBody(request.body).joined() {
+            collections[joined.name] = try find(joined.id, joined.epoch)
         }
         return collections
     }

@@ -5,16 +5,15 @@ extension Query {
     /// What of a capped collection comes behind a place in its order: how a tailable cursor reads.
     ///
     /// The group keeps nothing between two such reads, so that the cursor outlives its leader.
-    func tail(_ arguments: FindArguments, _ place: Document) throws -> GroupReply {
+    func tail(_ arguments: FindArguments, _ place: TailPlace) throws -> GroupReply {
         guard collection.cappedLimits != nil else {
             throw QueryError(
                 .badValue, "error processing query: tailable cursor requested on non capped collection")
         }
         let view = makeView()
         let state = try view.cappedState(collection.id)
-        var position: UInt64 = 0
-        if let after = place["after"]?.int64Exactly, after > 0 {
-            position = UInt64(after)
+        var position = place.position
+        if position > 0 {
             guard try view.get(CappedOrder.orderKey(collection.id, position)[...]) != nil else {
                 throw QueryError(
                     .cappedPositionLost,
@@ -47,10 +46,7 @@ extension Query {
             bytes += document.byteCount
         }
         return GroupReply(
-            body: [
-                "position": .int64(Int64(position)), "skipped": .int64(Int64(skipped)),
-                "count": .int64(Int64(state.count)), "next": .int64(Int64(state.next)),
-            ], documents: documents)
+            TailReply(position: position, skipped: skipped, count: state.count, next: state.next), documents: documents)
     }
 
     private func project(_ document: Document, _ projection: Projection?, _ filter: Filter) throws -> Document {

@@ -77,8 +77,7 @@ struct Query: Sendable {
             nowMilliseconds: Int64(clamping: context.nowMilliseconds),
             variables: variables.map { $0.map { ($0.name.string, $0.value) } } ?? [],
             randomSeed: context.nowMilliseconds &* 0x9E37_79B9_7F4A_7C15 ^ UInt64(group.rawValue))
-        // As MongoDB's `allowDiskUseByDefault`.
-        if request.body["allowDiskUse"]?.isTruthy ?? true { made.spill = options.spill }
+        if ReadBody(request.body).allowsDiskUse { made.spill = options.spill }
         made.indexKeys = collection.indexKeys
         made.sortBytesMax = options.stageMemory.sortBytesMax
         made.groupBytesMax = options.stageMemory.groupBytesMax

@@ -28,7 +28,7 @@ extension DocumentStream {
     func rest(in _: any SpillStore) throws {}
 }
 
-/// What a `find` asks for, read from the request's body in one pass.
+/// What a `find` asks for, as the planner takes it.
 struct FindArguments {
     var filter = Document()
     var projection: Document?
@@ -75,68 +75,15 @@ struct FindArguments {
 
     /// - Throws: ``QueryError`` for values of the wrong type or sign.
     init(_ body: Document) throws {
-        for element in body {
-            let value = element.value
-            switch element.name {
-            case "filter", "query", "q": filter = try Self.document(value, element.name)
-            case "projection", "fields": projection = try Self.document(value, element.name)
-            case "sort": sort = try Self.document(value, element.name)
-            case "skip": skip = try Self.count(value, element.name)
-            case "limit": limit = try Self.count(value, element.name)
-            case "batchSize": batchSize = try Self.count(value, element.name)
-            case "singleBatch": singleBatch = value.isTruthy
-            case "hint": if !value.isEmptyHint { hint = value }
-            case "collation":
-                guard let document = value.asDocument, !document.isEmpty else { continue }
-                collation = try Collation.parse(document)
-                hasCollation = true
-            case "$recordID": record = value
-            case "min": window.minimum = try Self.document(value, element.name)
-            case "max": window.maximum = try Self.document(value, element.name)
-            case "returnKey": returnsKey = value.isTruthy
-            case "showRecordId": showsRecordID = value.isTruthy
-            case "keepDocuments": keepsDocuments = value.isTruthy
-            case "let": variables = try Self.document(value, element.name)
-            default: break
-            }
-        }
+        let asked = try FindBody(body)
+        (filter, projection, sort) = (asked.filter, asked.projection, asked.sort)
+        (skip, limit, batchSize, singleBatch) = (asked.skip, asked.limit, asked.batchSize, asked.isSingleBatch)
+        (hint, variables, record) = (asked.hint, asked.variables, asked.record)
+        window = KeyWindow(minimum: asked.minimum, maximum: asked.maximum)
+        (returnsKey, keepsDocuments, showsRecordID) = (asked.returnsKey, asked.keepsDocuments, asked.showsRecordID)
+        if let given = asked.collation { (collation, hasCollation) = (try Collation.parse(given), true) }
     }
 
-    private static func document(_ value: Value, _ name: BSONString) throws -> Document {
-        switch value {
-        case .document(let document): return document
-        case .null, .undefined: return Document()
-        default:
-            throw QueryError(
-                .typeMismatch, "BSON field '\(name)' is the wrong type '\(value.type.alias)', expected type 'object'")
-        }
-    }
-
-    static func count(_ value: Value, _ name: BSONString) throws -> Int {
-        if value.isNullish { return 0 }
-        guard let number = value.numericDouble else {
-            throw QueryError(
-                .typeMismatch,
-                "BSON field '\(name)' is the wrong type '\(value.type.alias)', expected types '[long, int, decimal, "
-                    + "double']")
-        }
-        guard number >= 0 else {
-            throw QueryError(ErrorCode(51024), "BSON field '\(name)' value must be >= 0, actual value '\(value)'")
-        }
-        return value.intExactly ?? (number >= Double(Int.max) ? Int.max : Int(number))
-    }
-}
-
-extension Value {
-    /// Drivers send `{}` or "" for no hint.
-    fileprivate var isEmptyHint: Bool {
-        switch self {
-        case .document(let document): document.isEmpty
-        case .string(let string): string.isEmpty
-        case .null, .undefined: true
-        default: false
-        }
-    }
 }
 
 /// The documents that match a filter, sorted, skipped, limited and projected.

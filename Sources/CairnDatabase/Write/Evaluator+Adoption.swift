@@ -39,7 +39,7 @@ extension Evaluator {
     func adopt(
         _ request: GroupRequest, _ collection: CollectionState, _ context: EvaluationContext
     ) throws -> GroupReply {
-        let share = try CopyShare(of: request)
+        let share = try CopyBody(request.body).share()
         var run = try beginStatements(request, collection, context)
         guard run.earlierResult(0) == nil else { return GroupReply() }
         for document in request.documents {

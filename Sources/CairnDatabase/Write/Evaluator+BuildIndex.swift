@@ -10,10 +10,9 @@ extension Evaluator {
     func buildIndex(
         _ request: GroupRequest, _ collection: CollectionState, _ context: EvaluationContext
     ) throws -> GroupReply {
-        guard let number = request.body["index"]?.int64Exactly.flatMap({ UInt16(exactly: $0) }),
-            let index = collection.index(IndexID(number))
+        guard let index = BuildIndexBody(request.body).index.flatMap(collection.index)
         else { throw QueryError(.indexNotFound, "no such index in \(collection.descriptor.namespace)") }
-        if index.isReady { return GroupReply(body: ["done": true, "scanned": 0]) }
+        if index.isReady { return GroupReply(StepReply(scanned: 0)) }
         guard index.isMaintained else {
             throw QueryError(.indexBuildAborted, "index \(index.descriptor.name) is of rules that this node lacks")
         }
@@ -56,14 +55,10 @@ extension Evaluator {
         if flags != index.flags { try putSystem(.indexFlags(collection.id, index.id), [flags.rawValue]) }
         if isBatchFull { closeBatch(nowMilliseconds: context.nowMilliseconds) }
 
-        var body = DocumentBuilder()
-        body.append("done", next == nil)
-        body.append("scanned", Int32(records.count))
-        if let next {
-            body.append("resume", .binary(Binary(next.dropFirst(KeySpace.prefixBytes))))
-            body.append("slots", Int32(view.slots(of: collection, before: next[...])))
-        }
-        return GroupReply(body: body.finish())
+        return GroupReply(
+            StepReply(
+                scanned: records.count, resume: next?.dropFirst(KeySpace.prefixBytes),
+                slots: next.map { view.slots(of: collection, before: $0[...]) }))
     }
 }
 

@@ -7,18 +7,18 @@ extension Evaluator {
     func installDescriptor(_ request: GroupRequest, _ context: EvaluationContext) throws -> GroupReply {
         let new: CollectionDescriptor
         do {
-            new = try CollectionDescriptor(request.body)
+            new = try InstallBody(request.body).descriptor()
         } catch {
             throw QueryError(.badValue, "\(error)")
         }
         guard new.id != .system, new.id.rawValue < .max else { throw QueryError(.badValue, "no such collection id") }
         guard !catalog.dropped.contains(new.id) else { throw GroupFailure.droppedCollection }
-        if request.body["yields"]?.asBool == true, isChangingMany(in: new.id, context) {
+        if InstallBody(request.body).yields, isChangingMany(in: new.id, context) {
             throw QueryError(
                 .conflictingOperationInProgress, "a statement about many documents of \(new.namespace) is under way")
         }
         let old = catalog[new.id]
-        if let old, old.epoch >= new.epoch { return GroupReply(body: Self.epochBody(old.epoch)) }
+        if let old, old.epoch >= new.epoch { return InstallBody.reply(epoch: old.epoch) }
 
         // What cannot be parsed must not get into the log: every replica would stumble over it.
         let state = try CollectionState(
@@ -50,11 +50,7 @@ extension Evaluator {
         try putSystem(.descriptor(new.id), new.document.bytes)
         // Documents in slots that are another group's now are not this group's any more, though they may still be here.
         if old == nil || old!.owned != state.owned { resetTotals(of: new.id, areKnown: isEmpty) }
-        return GroupReply(body: Self.epochBody(new.epoch))
-    }
-
-    private static func epochBody(_ epoch: UInt64) -> Document {
-        ["epoch": .int64(Int64(bitPattern: epoch))]
+        return InstallBody.reply(epoch: new.epoch)
     }
 
     func dropCollection(_ request: GroupRequest) throws -> GroupReply {

@@ -14,17 +14,17 @@ struct Expiry {
 
     /// - Returns: nil when the index is not there, is not filled yet or deletes nothing.
     init?(_ request: GroupRequest, in collection: CollectionState) throws {
-        guard let number = request.body["index"]?.int64Exactly.flatMap({ UInt16(exactly: $0) }),
-            case .date(let before)? = request.body["before"]
+        let asked = ExpireDocumentsBody(request.body)
+        guard let id = asked.index, let before = asked.beforeMilliseconds
         else { throw QueryError(.failedToParse, "expireDocuments needs an index and a date") }
-        guard let index = collection.index(IndexID(number)), index.isReady, index.isMaintained,
+        guard let index = collection.index(id), index.isReady, index.isMaintained,
             index.descriptor.expireAfterSeconds != nil, index.paths.count == 1, index.extractor.wildcard == nil,
             index.extractor.hashedField == nil
         else { return nil }
         self.collection = collection
         self.index = index
         beforeMilliseconds = before
-        documentsMax = min(max(request.body["limit"]?.intExactly ?? 1_000, 1), 100_000)
+        documentsMax = asked.documentsMax
     }
 
     /// The documents that are to go in this step, and whether there are more.
@@ -52,7 +52,7 @@ extension Evaluator {
         _ request: GroupRequest, _ collection: CollectionState, _ context: EvaluationContext
     ) throws -> GroupReply {
         guard let expiry = try Expiry(request, in: collection) else {
-            return GroupReply(body: ["n": 0, "more": false])
+            return GroupReply(ExpireDocumentsReply(deleted: 0, hasMore: false))
         }
         // All are read before the first goes: a read that needs the disk puts the request aside while nothing is written.
         let (records, hasMore) = try expiry.records(view, bytesMax: options.proposalBytesMax)
@@ -63,7 +63,7 @@ extension Evaluator {
             removed += 1
         }
         if isBatchFull { closeBatch(nowMilliseconds: context.nowMilliseconds) }
-        return GroupReply(body: ["n": .int32(Int32(removed)), "more": .bool(hasMore || removed < records.count)])
+        return GroupReply(ExpireDocumentsReply(deleted: removed, hasMore: hasMore || removed < records.count))
     }
 }
 

@@ -88,15 +88,7 @@ extension Evaluator {
     }
 
     private static func reply(_ result: StatementResult, isRemove: Bool) -> GroupReply {
-        var body = DocumentBuilder()
-        body.appendDocument("lastErrorObject") { inner in
-            inner.append("n", result.n)
-            if !isRemove {
-                inner.append("updatedExisting", result.n > 0 && result.upserted == nil)
-                if let id = result.upserted { inner.append("upserted", id) }
-            }
-        }
-        body.append("value", result.image.map { .document($0) } ?? .null)
-        return GroupReply(body: body.finish())
+        GroupReply(
+            FindAndModifyReply(matched: result.n, isRemove: isRemove, upserted: result.upserted, image: result.image))
     }
 }

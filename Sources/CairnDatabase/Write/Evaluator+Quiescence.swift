@@ -15,15 +15,15 @@ extension Evaluator {
     func quiesce(
         _ request: GroupRequest, _ collection: CollectionState, _ context: EvaluationContext
     ) throws -> GroupReply {
-        guard let milliseconds = request.body["milliseconds"]?.int64Exactly, milliseconds >= 0 else {
+        guard let milliseconds = QuiesceBody(request.body).milliseconds else {
             throw QueryError(.badValue, "quiesce needs a number of milliseconds")
         }
         let now = context.monotonicMilliseconds
         quietUntil = quietUntil.filter { $0.key != collection.id && $0.value > now }
         if milliseconds > 0 {
-            quietUntil[collection.id] = now + min(UInt64(milliseconds), Self.quietMillisecondsMax)
+            quietUntil[collection.id] = now + min(milliseconds, Self.quietMillisecondsMax)
         }
-        return GroupReply(body: ["quiet": .bool(!isChangingMany(in: collection.id, context))])
+        return GroupReply(QuiesceReply(isQuiet: !isChangingMany(in: collection.id, context)))
     }
 
     /// Whether a statement about many documents of the collection has come a part of its way, and goes on.

@@ -5,9 +5,7 @@ import CairnStorage
 
 extension GroupRequest {
     /// Which statements of a numbered write it is about; see ``statementsOfPart``.
-    var part: Int32 {
-        if case .int32(let part)? = body["part"] { part } else { 0 }
-    }
+    var part: Int32 { WriteBody(body).part }
 }
 
 // Retryable writes: what a session's last write did is written in the batch of that write, so both are there or
@@ -90,9 +88,8 @@ extension Evaluator {
         guard let stamp = request.session else {
             throw QueryError(.invalidOptions, "checkExecuted needs a session")
         }
-        var body = DocumentBuilder()
         var image: Document?
-        var executed: [Value] = []
+        var executed: [ExecutedStatement] = []
         var record = SessionRecord(transactionNumber: stamp.transactionNumber, milliseconds: 0)
         let session = SessionID(stamp, part: request.part)
         for known in [try sessionRecord(session), try adoptedRecord(session, of: request.collection)] {
@@ -107,29 +104,23 @@ extension Evaluator {
         }
         for statement in request.statementIDs.isEmpty ? record.statements : request.statementIDs {
             guard let result = record.result(of: statement) else { continue }
-            var entry = DocumentBuilder()
-            entry.append("stmtId", statement)
-            entry.append("n", result.n)
-            entry.append("nModified", result.nModified)
-            if let upserted = result.upserted { entry.append("upserted", upserted) }
-            if result.after != nil { entry.append("unfinished", true) }
-            executed.append(.document(entry.finish()))
+            executed.append(
+                ExecutedStatement(
+                    id: statement, matched: result.n, modified: result.nModified, upserted: result.upserted,
+                    isUnfinished: result.after != nil))
             if let found = result.image { image = found }
         }
+        var higher: UInt64?
         if let attempt = request.attempt {
             let wanted = WriteClaim(transactionNumber: stamp.transactionNumber, attempt: attempt)
-            if let term = request.body["term"]?.int64Exactly {
-                guard UInt64(bitPattern: term) == tip.term, claims[session] == wanted else {
-                    throw GroupFailure.claimLost
-                }
-            } else if let higher = claim(session, wanted) {
-                body.append("claimed", Int64(bitPattern: higher))
+            if let term = ExecutedBody(request.body).claimedInTerm {
+                guard term == tip.term, claims[session] == wanted else { throw GroupFailure.claimLost }
+            } else {
+                higher = claim(session, wanted)
             }
-            body.append("term", Int64(bitPattern: tip.term))
         }
-        body.append("executed", BSONArray(executed))
-        if let image { body.append("value", image) }
-        return GroupReply(body: body.finish())
+        let term = request.attempt == nil ? nil : tip.term
+        return GroupReply(ExecutedReply(statements: executed, image: image, higherClaim: higher, term: term))
     }
 
     /// Records that one request looks at. There may be as many as clients ever had sessions, and others wait meanwhile.
@@ -137,7 +128,7 @@ extension Evaluator {
 
     /// The records from where a request to expire some is to begin.
     static func sessionRecords(for request: GroupRequest, in view: ReadView) throws -> RangeCursor {
-        let after = request.body["after"]?.asBinary.map { Array($0.data) + [0] }
+        let after = ExpireSessionsBody(request.body).resume.map { Array($0.data) + [0] }
         let lower = SystemKey.prefix(.session) + (after ?? [])
         return try view.range(lower: lower[...], upper: SystemKey.prefixEnd(.session)[...])
     }
@@ -148,8 +139,9 @@ extension Evaluator {
     func expireSessions(_ request: GroupRequest, _ context: EvaluationContext) throws -> GroupReply {
         // Both were counted back from a wall clock that may have been set since the term began.
         let excess = Int64(clamping: ages.excess(context))
-        let before = UInt64(clamping: (request.body["before"]?.int64Exactly ?? 0) - excess)
-        let forget = UInt64(clamping: (request.body["forget"]?.int64Exactly ?? 0) - excess)
+        let asked = ExpireSessionsBody(request.body)
+        let before = UInt64(clamping: asked.resultsBefore - excess)
+        let forget = UInt64(clamping: asked.sessionsBefore - excess)
         var shrunk: [(key: [UInt8], record: SessionRecord)] = []
         var removed: [[UInt8]] = []
         var count = 0
@@ -170,10 +162,8 @@ extension Evaluator {
         }
         for (key, record) in shrunk { put(key, record.encoded()[...]) }
         for key in removed { delete(key) }
-        if request.body["after"]?.asBinary == nil { try forgetAdoptedSessions(context) }
+        if asked.resume == nil { try forgetAdoptedSessions(context) }
         if !shrunk.isEmpty || !removed.isEmpty { sessions.removeAll(keepingCapacity: true) }
-        var body: Document = ["expired": Value(shrunk.count), "forgotten": Value(removed.count)]
-        if let next { body.set("next", .binary(Binary(next))) }
-        return GroupReply(body: body)
+        return GroupReply(ExpireSessionsReply(expired: shrunk.count, forgotten: removed.count, resume: next))
     }
 }

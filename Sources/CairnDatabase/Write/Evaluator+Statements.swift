@@ -31,8 +31,9 @@ struct StatementRun {
         count = request.documents.count
         self.session = session
         self.record = record
-        isOrdered = request.body["ordered"]?.asBool ?? true
-        if request.body["each"]?.asBool == true { each = Array(repeating: 0, count: 2 * request.documents.count) }
+        let asked = WriteBody(request.body)
+        isOrdered = asked.isOrdered
+        if asked.wantsEach { each = Array(repeating: 0, count: 2 * request.documents.count) }
     }
 
     var hasErrors: Bool { !errors.isEmpty }
@@ -113,20 +114,10 @@ struct StatementRun {
         isRecordChanged = true
     }
 
-    mutating func addUpserted(_ index: Int, _ id: Value) {
-        var builder = DocumentBuilder()
-        builder.append("index", Int32(index))
-        builder.append("_id", id)
-        upserted.append(.document(builder.finish()))
-    }
+    mutating func addUpserted(_ index: Int, _ id: Value) { upserted.append(WriteReply.upserted(id, at: index)) }
 
     mutating func fail(_ index: Int, _ error: QueryError) {
-        var builder = DocumentBuilder()
-        builder.append("index", Int32(index))
-        builder.append("code", error.code.rawValue)
-        builder.append("errmsg", error.message)
-        if let details = error.details { builder.append(elementsOf: details) }
-        errors.append(.document(builder.finish()))
+        errors.append(WriteReply.error(error, at: index))
         failed.insert(index)
     }
 
@@ -141,13 +132,8 @@ struct StatementRun {
     /// - Returns: nil when there is more to do.
     func reply(counts: Bool) -> GroupReply? {
         guard !isPaused else { return nil }
-        var body = DocumentBuilder()
-        body.append("n", Int32(n))
-        if counts { body.append("nModified", Int32(nModified)) }
-        if !upserted.isEmpty { body.append("upserted", BSONArray(upserted)) }
-        if !errors.isEmpty { body.append("writeErrors", BSONArray(errors)) }
-        if let each { body.append("each", BSONArray(each.map { .int32($0) })) }
-        return GroupReply(body: body.finish())
+        return GroupReply(
+            WriteReply(matched: n, modified: counts ? nModified : nil, upserted: upserted, errors: errors, each: each))
     }
 }
 

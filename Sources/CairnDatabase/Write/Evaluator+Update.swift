@@ -73,9 +73,9 @@ extension Evaluator {
     func queryContext(_ context: EvaluationContext, of command: Document) -> QueryContext {
         var made = QueryContext(
             nowMilliseconds: Int64(clamping: context.nowMilliseconds),
-            variables: command["let"]?.asDocument?.map { ($0.name.string, $0.value) } ?? [],
+            variables: WriteBody(command).variables?.map { ($0.name.string, $0.value) } ?? [],
             randomSeed: clock.last.rawValue)
-        made.keepsEmptyTimestamps = command["bypassEmptyTsReplacement"]?.isTruthy ?? false
+        made.keepsEmptyTimestamps = WriteBody(command).keepsEmptyTimestamps
         return made
     }
 

@@ -275,7 +275,7 @@ final class Evaluator {
         waitsForRoom = false
         limit.setMayUseDisk(mode == .any)
         defer { limit.setMayUseDisk(true) }
-        bypassesValidation = request.body["bypassDocumentValidation"]?.isTruthy ?? false
+        bypassesValidation = WriteBody(request.body).bypassesValidation
         meter = WorkMeter(steps: mode == .any ? options.writeStepsMax : options.stepsAtOnce)
         do {
             let evaluation = try meter.run { () throws in try evaluated(request, context) }
@@ -431,15 +431,14 @@ final class Evaluator {
 
     private func promiseReadVersion(_ request: GroupRequest, _ context: EvaluationContext) throws -> Evaluation {
         var version = clock.next(nowMilliseconds: context.nowMilliseconds)
-        if let wanted = request.body["at"]?.int64Exactly {
-            let wanted = Version(rawValue: UInt64(bitPattern: wanted))
+        if let wanted = PromiseBody(request.body).atLeast {
             guard clock.observe(wanted, nowMilliseconds: context.nowMilliseconds) else {
                 throw QueryError(.badValue, "read version \(wanted) is too far in the future")
             }
             version = max(version, wanted)
         }
         let position = try promise(version)
-        let reply = GroupReply(body: ["version": .int64(Int64(bitPattern: version.rawValue))])
+        let reply = GroupReply(PromiseReply(version: version))
         return Evaluation(.answer(.reply(reply)), restsOn: position, wrote: position == openPosition)
     }
 }

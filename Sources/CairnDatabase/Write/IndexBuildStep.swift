@@ -16,8 +16,9 @@ struct IndexBuildStep {
 
     init(_ request: GroupRequest, of collection: CollectionState, in view: ReadView) throws {
         var lower = KeySpace.prefix(collection.id, .records)
-        if let resume = request.body["resume"]?.asBinary { lower += resume.data }
-        let limit = min(max(request.body["steps"]?.intExactly ?? 250, 1), 100_000)
+        let asked = BuildIndexBody(request.body)
+        if let resume = asked.resume { lower += resume.data }
+        let limit = asked.documentsMax
         entriesMax = max(limit, Self.entriesLeast)
         var bytes = 0
         let cursor = try view.range(lower: lower[...], upper: KeySpace.prefix(collection.id, IndexID(1))[...])

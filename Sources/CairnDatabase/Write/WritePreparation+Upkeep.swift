@@ -29,8 +29,7 @@ extension WritePreparation {
     }
 
     private func readForIndexBuild(of collection: CollectionState) throws {
-        guard let number = request.body["index"]?.int64Exactly.flatMap({ UInt16(exactly: $0) }),
-            let index = collection.index(IndexID(number))
+        guard let index = BuildIndexBody(request.body).index.flatMap(collection.index)
         else { return }
         let view = ReadView(engine: engine, version: nil)
         let step = try IndexBuildStep(request, of: collection, in: view)

@@ -113,7 +113,7 @@ struct WritePreparation: Sendable {
             return
         }
         guard let collection else { return }
-        let validation = request.body["bypassDocumentValidation"]?.isTruthy ?? false ? nil : collection.validation
+        let validation = WriteBody(request.body).bypassesValidation ? nil : collection.validation
         let limit = ReadLimit(mayUseDisk: true, isMetered: true)
         var search = StatementSearch(
             view: ReadView(engine: engine, version: nil, limit: limit), collection: collection, since: since)

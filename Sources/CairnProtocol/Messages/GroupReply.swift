@@ -17,7 +17,10 @@ public struct GroupReply: Sendable {
     public var byteCount: Int { documents.reduce(body.byteCount) { $0 + $1.byteCount } }
 
     /// Whether a joint read would have taken too long: the groups have to be asked one by one.
-    public var isUnfinished: Bool { body["unfinished"] == true }
+    public var isUnfinished: Bool { CursorReply(body).isUnfinished }
+
+    /// The cursor to ask for more; 0 when there is no more.
+    package var openCursor: Int64 { CursorReply(body).cursor }
 }
 
 /// Why a group did not do what was asked. Nothing was changed, except where ``unavailable(_:)`` leaves it open.

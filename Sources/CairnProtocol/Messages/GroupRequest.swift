@@ -89,7 +89,7 @@ public struct GroupRequest: Sendable {
     }
 
     /// Whether it is about what this one replica did, leader or not.
-    public var asksReplica: Bool { operation == .statistics && body["ofReplica"] == true }
+    public var asksReplica: Bool { operation == .statistics && StatisticsBody(body).isOfReplica }
 
     private static let format: UInt8 = 1
     private static let hasSession: UInt8 = 1

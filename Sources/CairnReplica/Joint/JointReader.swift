@@ -112,10 +112,11 @@ public final class JointReader {
                 guard case .success(let reply) = result else {
                     return end(round, .unavailable("group \(group) did not close a version in time"))
                 }
-                if let last = reply.body["last"]?.int64Exactly {
-                    round.last[place] = Version(rawValue: UInt64(bitPattern: last))
-                } else if let ahead = reply.body["newest"]?.int64Exactly {
-                    newest = max(newest, Version(rawValue: UInt64(bitPattern: ahead)))
+                let closed = ClosedVersionReply(reply.body)
+                if let last = closed.last {
+                    round.last[place] = last
+                } else if let ahead = closed.newest {
+                    newest = max(newest, ahead)
                     isBehind = true
                 }
                 round.answersLeft -= 1

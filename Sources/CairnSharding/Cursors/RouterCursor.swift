@@ -441,18 +441,6 @@ private struct ForeignCursor {
     let cursor: RouterCursor
 }
 
-extension GroupReply {
-    /// The cursor to ask for more, 0 when there is no more.
-    var openCursor: Int64 {
-        if body.flag("exhausted") == true { return 0 }
-        switch body["cursor"] {
-        case .int64(let cursor): return cursor
-        case .int32(let cursor): return Int64(cursor)
-        default: return 0
-        }
-    }
-}
-
 extension Router {
     /// Gives out a cursor's first batch, and keeps the cursor if there is more to come.
     func firstReply(

@@ -1,0 +1,154 @@
+import CairnBSON
+
+/// A collection's descriptor, for a group that lacks it or has an older one.
+package struct InstallBody: OperationBody {
+    package let document: Document
+
+    package init(_ document: Document) { self.document = document }
+
+    package init(descriptor: CollectionDescriptor, yields: Bool = false) {
+        document = yields ? descriptor.document.appending("yields", true) : descriptor.document
+    }
+
+    package func descriptor() throws(ProtocolError) -> CollectionDescriptor { try CollectionDescriptor(document) }
+
+    /// Whether it fails, with code 117, while a statement about many documents of the collection is under way.
+    package var yields: Bool { document["yields"]?.asBool == true }
+
+    /// - Parameter epoch: of the descriptor that the group has now.
+    package static func reply(epoch: UInt64) -> GroupReply { GroupReply(body: ["epoch": Value(bitsOf: epoch)]) }
+}
+
+/// Asks for one step of filling an index.
+package struct BuildIndexBody: OperationBody {
+    package let document: Document
+
+    package init(_ document: Document) { self.document = document }
+
+    package init(index: IndexID, resume: Binary?) {
+        var body: Document = ["index": .int32(Int32(index.rawValue))]
+        if let resume { body.append("resume", .binary(resume)) }
+        document = body
+    }
+
+    package var index: IndexID? { index("index") }
+    /// What the last step's reply said; nil for the first.
+    package var resume: Binary? { document["resume"]?.asBinary }
+    package var documentsMax: Int { min(max(document["steps"]?.intExactly ?? 250, 1), 100_000) }
+}
+
+/// How far a walk over a collection has come: the filling of an index, or a copy.
+package struct StepReply: OperationBody {
+    package let document: Document
+
+    package init(_ document: Document) { self.document = document }
+
+    /// - Parameter resume: nil at the end.
+    package init(scanned: Int, resume: ArraySlice<UInt8>? = nil, slots: Int? = nil) {
+        var builder = DocumentBuilder()
+        builder.append("done", resume == nil)
+        builder.append("scanned", Int32(scanned))
+        if let resume { builder.append("resume", .binary(Binary(resume))) }
+        if let slots { builder.append("slots", Int32(slots)) }
+        document = builder.finish()
+    }
+
+    package var isDone: Bool { document["done"]?.asBool == true }
+    /// Where the next step begins.
+    package var resume: Binary? { document["resume"]?.asBinary }
+    /// Documents that this step looked at.
+    package var scanned: Int64 { number("scanned") }
+    /// How many of the group's slots of the collection are done.
+    package var slots: Int? { document["slots"]?.intExactly }
+}
+
+/// Asks for one step of deleting documents whose date in an index's field is past.
+package struct ExpireDocumentsBody: OperationBody {
+    package let document: Document
+
+    package init(_ document: Document) { self.document = document }
+
+    package init(index: IndexID, beforeMilliseconds: Int64, documentsMax: Int) {
+        document = [
+            "index": .int32(Int32(index.rawValue)), "before": .date(milliseconds: beforeMilliseconds),
+            "limit": .int32(Int32(clamping: documentsMax)),
+        ]
+    }
+
+    package var index: IndexID? { index("index") }
+    /// A document goes when one of the dates in its field is at or before this one.
+    package var beforeMilliseconds: Int64? { if case .date(let date)? = document["before"] { date } else { nil } }
+    package var documentsMax: Int { min(max(document["limit"]?.intExactly ?? 1_000, 1), 100_000) }
+}
+
+/// What came of one such step.
+package struct ExpireDocumentsReply: OperationBody {
+    package let document: Document
+
+    package init(_ document: Document) { self.document = document }
+
+    package init(deleted: Int, hasMore: Bool) { document = ["n": .int32(Int32(deleted)), "more": .bool(hasMore)] }
+
+    package var deleted: Int64 { number("n") }
+    package var hasMore: Bool { document["more"]?.asBool ?? false }
+}
+
+/// Asks for one step of forgetting old retryable writes. Times are milliseconds since 1970.
+package struct ExpireSessionsBody: OperationBody {
+    package let document: Document
+
+    package init(_ document: Document) { self.document = document }
+
+    package init(resultsBefore: Int64, sessionsBefore: Int64, resume: Binary?) {
+        var body: Document = ["before": .int64(resultsBefore), "forget": .int64(sessionsBefore)]
+        if let resume { body.append("after", .binary(resume)) }
+        document = body
+    }
+
+    /// A session that was last written before keeps its transaction number alone.
+    package var resultsBefore: Int64 { number("before") }
+    /// A session that was last written before is forgotten.
+    package var sessionsBefore: Int64 { number("forget") }
+    package var resume: Binary? { document["after"]?.asBinary }
+}
+
+/// What came of one such step.
+package struct ExpireSessionsReply: OperationBody {
+    package let document: Document
+
+    package init(_ document: Document) { self.document = document }
+
+    package init(expired: Int, forgotten: Int, resume: [UInt8]?) {
+        var body: Document = ["expired": Value(expired), "forgotten": Value(forgotten)]
+        if let resume { body.append("next", .binary(Binary(resume))) }
+        document = body
+    }
+
+    /// Where the next step begins; nil at the end.
+    package var resume: Binary? { document["next"]?.asBinary }
+}
+
+/// Who takes part in a group, as its leader says.
+package struct MembersReply: OperationBody {
+    package let document: Document
+
+    package init(_ document: Document) { self.document = document }
+
+    package init(nodes: [NodeID], voters: [NodeID], sharedRules: String?, appliedIndex: UInt64) {
+        func list(_ nodes: [NodeID]) -> Value { .array(BSONArray(nodes.map { Value(bitsOf: $0.rawValue) })) }
+        document = [
+            "nodes": list(nodes), "voters": list(voters), "rules": sharedRules.map { .text($0) } ?? .null,
+            "applied": .int64(Int64(clamping: appliedIndex)),
+        ]
+    }
+
+    /// All that hold a replica, with a vote or without.
+    package var nodes: [NodeID] {
+        (document["nodes"]?.asArray ?? []).compactMap(\.int64Exactly).map { NodeID(UInt64(bitPattern: $0)) }
+    }
+
+    /// The version of the collation rules that all nodes have; nil while they differ.
+    package var sharedRules: String? { document["rules"]?.stringValue }
+    /// How far the leader has applied its log; 0 from nodes of the first release.
+    package var appliedIndex: UInt64 { UInt64(clamping: number("applied")) }
+}
