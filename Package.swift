@@ -224,7 +224,7 @@ let package = Package(
                 "CairnReplication",
                 "CairnReplica", "CairnSharding", "CairnSimulator", "CairnStorage", "CairnTestSupport",
             ],
-            swiftSettings: suiteSettings),
+            exclude: ["Scripts"], swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnSimulationTests",
             dependencies: [

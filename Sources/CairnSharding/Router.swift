@@ -27,8 +27,7 @@ public final class Router {
 
     var shardMap = ShardMap()
     var cursors = CursorTable()
-    var settledScans = SettledScans()
-    var jointReads = JointReads()
+    var readMemory = ReadMemory()
     /// How far the index builds have come that commands of this router wait for.
     public internal(set) var indexBuilds = IndexBuildTable()
     /// Of the collections that changed lately, the epoch that all their groups have been told; see ``resumeCatalogWork()``.
@@ -109,11 +108,7 @@ public final class Router {
                 return owned(try await dispatch(command), by: command)
             }
         } catch {
-            if error.code == .hostUnreachable, command.body["maxTimeMS"]?.isTruthy == true {
-                return Router.errorReply(
-                    QueryError(.maxTimeMSExpired, "operation exceeded time limit: \(error.message)"))
-            }
-            return Router.errorReply(error, retryable: command.session != nil && Router.isWorthDriversRetry(error))
+            return Router.reply(to: command, failingWith: error)
         }
     }
 

@@ -51,7 +51,7 @@ import Testing
         #expect(try group.find([:]) == [["_id": "mine"]])
         // A collection that nobody owns for the moment is neither read nor written.
         group.descriptor.epoch += 1
-        group.descriptor.chunks = [Chunk(.all, group: .max)]
+        group.descriptor.chunks = [Chunk(.all, group: Chunk.nobody)]
         try group.install()
         for request in [group.request(.find), group.request(.insert, [:], [["_id": "mine"]])] {
             guard case .failure(.staleEpoch) = try group.answer(request) else {

@@ -31,7 +31,8 @@ import Testing
         let error = QueryError(.duplicateKey, "E11000", details: ["keyPattern": ["a": 1]])
         let answers: [GroupAnswer] = [
             .reply(GroupReply(body: ["n": 1], documents: [["_id": 1]])), .failure(.notLeader(hint: nil)),
-            .failure(.notLeader(hint: 3)), .failure(.staleEpoch(current: 8)), .failure(.needsDescriptor(have: nil)),
+            .failure(.notLeader(hint: NodeID(3))), .failure(.staleEpoch(current: 8)),
+            .failure(.needsDescriptor(have: nil)),
             .failure(.needsDescriptor(have: 2)), .failure(.droppedCollection), .failure(.error(error)),
             .failure(.unavailable("no")), .failure(.claimLost),
         ]

@@ -26,7 +26,7 @@ import Testing
         for index in group.log.indices[first...] where !group.log[index].payload.isEmpty {
             var payload = try ProposalPayload(decoding: group.log[index].payload[...])
             var batch = WriteBatch()
-            try payload.batch.forEach { operation in
+            payload.batch.forEach { operation in
                 switch operation {
                 case .put(let key, let value):
                     if key.dropFirst(4).prefix(2).elementsEqual([0xFF, 0xFB]) { return }

@@ -23,7 +23,7 @@ import Testing
         }
         let former = try await FakeNode.start { command in
             if command["cairnGroupCall"] != nil { refusals.withLockedValue { $0 += 1 } }
-            return answer(command, .notLeader(hint: 2))
+            return answer(command, .notLeader(hint: NodeID(2)))
         }
         let new = try await FakeNode.start { answer($0, .error(QueryError(.badValue, "the new node's answer"))) }
 

@@ -48,6 +48,34 @@ struct FaultTests {
         }
     }
 
+    /// The repetition is refused for its epoch before the group looks at its number. A new search would find another
+    /// document, in a group that knows nothing of the first.
+    @Test(arguments: ["update", "findAndModify"])
+    func C12_aLostAnswerAndANewEpochTogetherChangeOneDocument(name: String) async throws {
+        let cluster = try TestCluster(groups: 6, routers: 2)
+        #expect(try await cluster.insert("a", numbers(100))["n"] == 100)
+        for x: Int32 in 0..<5 {
+            var isLost = false
+            cluster.losesAnswer = { request, group in
+                guard !isLost, group != .meta, "\(request.operation)" == name else { return false }
+                isLost = true
+                return true
+            }
+            let (filter, change): (Value, Value) = (["x": .int32(x)], ["$set": ["x": .int32(100 + x)]])
+            let body: Document =
+                name == "update"
+                ? ["update": "a", "updates": [["q": filter, "u": change]]]
+                : ["findAndModify": "a", "query": filter, "update": change]
+            let replies = try await cluster.runTogether([ClientCommand(name: name, database: "test", body: body)]) {
+                while !isLost { await Task.yield() }
+                let newEpoch: Document = ["collMod": "a", "validator": ["x": ["$ne": .int32(-1 - x)]]]
+                _ = await cluster.routers[1].run(ClientCommand(name: "collMod", database: "test", body: newEpoch))
+            }
+            #expect(replies[0]["ok"] == 1.0, "\(replies[0])")
+            #expect(try await cluster.ok(["count": "a", "query": ["x": .int32(100 + x)]])["n"] == 1)
+        }
+    }
+
     @Test func C11_aRepeatedCommandIsAnsweredAndNotCarriedOutAgain() async throws {
         let cluster = try TestCluster(groups: 6, routers: 2)
         let insert: Document = ["insert": "a", "documents": .array(BSONArray(numbers(60).map { .document($0) }))]

@@ -19,7 +19,7 @@ struct ShardingTests {
             var counts = [GroupID: Int]()
             let total = 30_000
             for number in 0..<total {
-                counts[Targeting.group(of: .int32(Int32(number)), in: descriptor), default: 0] += 1
+                counts[Targeting.owner(of: .int32(Int32(number)), in: descriptor).group, default: 0] += 1
             }
             for (group, count) in counts {
                 let share = Double(count) * Double(groups) / Double(total)
@@ -64,13 +64,14 @@ struct ShardingTests {
         #expect(targets.groups == [1, 2, 3])
         var seen: [Value] = []
         for (place, group) in targets.groups.enumerated() {
-            let asked = targets.body(["filter": .document(filter), "limit": 5], at: place)
+            let asked = targets.questions(.find, ["filter": .document(filter), "limit": 5], of: descriptor)[place]
+                .request.body
             #expect(asked["limit"] == 5)
             let own = try #require(asked["filter"]?.asDocument)
             #expect(own.map(\.name) == ["x", "_id", "y"])
             let list = try #require(own["_id"]?.asDocument?["$in"]?.asArray)
             for id in list {
-                #expect(Targeting.group(of: id, in: descriptor) == group)
+                #expect(Targeting.owner(of: id, in: descriptor).group == group)
                 seen.append(id)
             }
         }

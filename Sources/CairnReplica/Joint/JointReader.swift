@@ -98,9 +98,7 @@ public final class JointReader {
     }
 
     private func closeVersion(for round: Round) {
-        // The end of this millisecond: what leaders give out in it is below, as far as clocks agree.
-        let now = UInt64(max(0, clock.wallMilliseconds))
-        round.version = max(newest, Version(rawValue: VersionClock.version(milliseconds: now + 1).rawValue - 1))
+        round.version = ReadVersions.toClose(wallMilliseconds: clock.wallMilliseconds, notBelow: newest)
         round.last = round.groups.map { _ in Version(rawValue: 0) }
         round.answersLeft = round.groups.count
         round.tries += 1

@@ -6,7 +6,7 @@ extension Router {
     /// The layout that the meta group has, or nil as long as it is the configuration's.
     public func storedLayout(deadline: UInt64) async throws(QueryError) -> ClusterLayout? {
         let context = CommandContext(deadline: deadline)
-        let body: Document = ["filter": ["_id": "layout"], "limit": 1, "singleBatch": true]
+        let body = FindBody(filter: ["_id": "layout"], first: 1).document
         let reply = try await askCatalog(.find, CatalogCollections.layout, body: body, context)
         guard let document = reply.documents.first else { return nil }
         guard let layout = ClusterLayout(document: document) else {
@@ -24,14 +24,13 @@ extension Router {
     /// - Throws: ``QueryError`` when the change is refused (``ClusterLayout/applying(_:)``) or the meta group does not answer.
     public func changeLayout(_ change: LayoutChange, deadline: UInt64) async throws(QueryError) -> ClusterLayout {
         let context = CommandContext(deadline: deadline)
-        var retries = StaleRetries()
-        while true {
+        return try await repeatingWhileStale(context) { (_) async throws(QueryError) in
             let stored = try await storedLayout(deadline: deadline)
             let current = stored.map { $0.version < layout.version ? layout : $0 } ?? layout
             let next = try current.applying(change)
             if next == current { return current }
             if try await store(next, over: stored, context) { return next }
-            try await retries.next(self, context)
+            throw .stale
         }
     }
 
@@ -51,12 +50,10 @@ extension Router {
         }
         var found: [GroupID] = []
         for (question, result) in zip(questions, await caller.ask(questions, context)) {
-            do throws(CommandFailure) {
-                let nodes = try result.reply().body["nodes"]?.asArray ?? []
-                if nodes.contains(where: { $0.int64Exactly == Int64(node.rawValue) }) { found.append(question.group) }
-            } catch {
+            guard case .success(let reply) = result else {
                 throw QueryError(.hostUnreachable, "group \(question.group.rawValue) does not say who its members are")
             }
+            if MembersReply(reply.body).nodes.contains(node) { found.append(question.group) }
         }
         return found
     }
@@ -67,8 +64,7 @@ extension Router {
         let questions = groups.map { Question($0, GroupRequest(.members, collection: .system)) }
         var found: [GroupID: UInt64] = [:]
         for case (let group, .success(let reply)) in zip(groups, await caller.ask(questions, context)) {
-            // Earlier builds do not say.
-            found[group] = UInt64(clamping: reply.body["applied"]?.int64Exactly ?? 0)
+            found[group] = MembersReply(reply.body).appliedIndex
         }
         return found
     }
@@ -93,7 +89,7 @@ extension Router {
         guard let stored else {
             let reply = try await askCatalog(
                 .insert, CatalogCollections.layout, documents: [next.document], context)
-            guard let error = try firstWriteError(reply.body) else { return true }
+            guard let error = WriteReply(reply.body).firstError else { return true }
             guard error.code == .duplicateKey else { throw error }
             return false
         }
@@ -102,7 +98,7 @@ extension Router {
         ]
         let reply = try await askCatalog(
             .update, CatalogCollections.layout, documents: [statement], context)
-        if let error = try firstWriteError(reply.body) { throw error }
-        return try reply.body.integer("n") == 1
+        if let error = WriteReply(reply.body).firstError { throw error }
+        return try WriteReply(reply.body).matched() == 1
     }
 }

@@ -9,9 +9,9 @@ package struct CollectionHome: Sendable {
 extension Router {
     /// - Returns: nil for a collection that the router has not met, and for one that is spread over groups.
     package func home(of namespace: Namespace) -> CollectionHome? {
-        guard let descriptor = shardMap[namespace], descriptor.chunks.count == 1 else { return nil }
-        let group = descriptor.chunks[0].group
-        guard let leader = caller.leader(of: group) else { return nil }
-        return CollectionHome(collection: descriptor.id, epoch: descriptor.epoch, group: group, leader: leader)
+        guard let descriptor = shardMap[namespace], let chunk = descriptor.soleOwner,
+            let leader = caller.leader(of: chunk.group)
+        else { return nil }
+        return CollectionHome(collection: chunk.id, epoch: descriptor.epoch, group: chunk.group, leader: leader)
     }
 }

@@ -140,7 +140,7 @@ final class GroupCaller {
 
     /// Tells a replica that nobody will ask for the rest of a cursor.
     func close(cursor: Int64, of group: GroupID, at node: NodeID) {
-        let request = GroupRequest(.killCursors, collection: .system, body: ["cursors": .array([.int64(cursor)])])
+        let request = GroupRequest(.killCursors, collection: .system, body: KillCursorsBody(cursors: [cursor]).document)
         tell(Question(group, request, at: node))
     }
 }
@@ -183,7 +183,7 @@ private final class Attempt {
         caller.tell(
             Question(
                 question.group,
-                GroupRequest(.interrupt, collection: .system, body: ["token": .int64(Int64(bitPattern: token))]),
+                GroupRequest(.interrupt, collection: .system, body: InterruptBody(token: token).document),
                 at: asked))
     }
 
@@ -284,7 +284,8 @@ private final class Attempt {
         guard let descriptor = question.descriptor, installations < 5 else { return finish(result) }
         installations += 1
         let request = GroupRequest(
-            .installDescriptor, collection: descriptor.id, epoch: descriptor.epoch, body: descriptor.document)
+            .installDescriptor, collection: descriptor.id, epoch: descriptor.epoch,
+            body: InstallBody(descriptor: descriptor).document)
         Attempt(caller: caller, question: Question(question.group, request), deadline: deadline) { answer, _ in
             switch answer {
             case .success: self.start()

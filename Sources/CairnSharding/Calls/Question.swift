@@ -1,3 +1,4 @@
+import CairnBSON
 import CairnProtocol
 
 /// What became of a request to one group, once every repetition that is safe has been tried.
@@ -21,6 +22,25 @@ struct Question {
         self.request = request
         self.descriptor = descriptor
         self.node = node
+    }
+
+    /// A question about the documents of one chunk, by the descriptor that the router knows.
+    init(
+        _ operation: GroupOperation, to chunk: ChunkReference, of descriptor: CollectionDescriptor,
+        body: Document = Document(), documents: [Document] = []
+    ) {
+        let request = GroupRequest(
+            operation, collection: chunk.id, epoch: descriptor.epoch, body: body, documents: documents)
+        self.init(chunk.group, request, descriptor)
+    }
+
+    /// The same as statements of a numbered write.
+    func numbered(_ stamp: SessionStamp?, _ statementIDs: [Int32] = [], attempt: UInt64? = nil) -> Question {
+        var question = self
+        question.request.session = stamp
+        question.request.statementIDs = statementIDs
+        question.request.attempt = attempt
+        return question
     }
 
     /// Whether nothing is left behind when nobody waits for the answer. What the meta group is asked belongs to changes

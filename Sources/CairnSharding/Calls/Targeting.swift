@@ -3,11 +3,9 @@ import CairnQuery
 
 /// Which groups can hold documents that match a filter.
 enum Targeting {
-    /// The group that owns a document, by its shard key.
-    static func group(of id: Value, in descriptor: CollectionDescriptor) -> GroupID {
-        if descriptor.chunks.count == 1 { return descriptor.chunks[0].group }
-        // Chunks cover every slot, an invariant of descriptors.
-        return descriptor.group(owning: HashSlot.slot(of: id))!
+    /// The chunk that owns a document, by its shard key.
+    static func owner(of id: Value, in descriptor: CollectionDescriptor) -> ChunkReference {
+        descriptor.soleOwner ?? descriptor.owner(ofSlot: HashSlot.slot(of: id))
     }
 
     /// The `_id` that the filter asks for, when it asks for exactly one. Under a collation a string asks for several.
@@ -32,30 +30,30 @@ enum Targeting {
     static func targets(
         for filter: Document, in descriptor: CollectionDescriptor, _ collation: Collation?
     ) throws(QueryError) -> Targets {
-        let all = descriptor.groups
+        let all = descriptor.owners
         guard all.count > 1, mayFixID(filter) else { return Targets(all) }
         if collation == nil, filter.count == 1, let value = filter["_id"], isPlain(value) {
-            return Targets([group(of: value, in: descriptor)])
+            return Targets([owner(of: value, in: descriptor)])
         }
         guard let parsed = parsed(filter, collation) else { return Targets(all) }
-        if let id = parsed.idEquality { return Targets([group(of: id, in: descriptor)]) }
+        if let id = parsed.idEquality { return Targets([owner(of: id, in: descriptor)]) }
         guard let ids = parsed.idIn else { return Targets(all) }
         // None at all matches nothing, which any one group can say.
         if ids.isEmpty { return Targets([all[0]]) }
-        var shares: [GroupID: [Value]] = [:]
+        var shares: [ChunkReference: [Value]] = [:]
         for id in ids {
             try WorkMeter.count(4)
-            shares[group(of: id, in: descriptor), default: []].append(id)
+            shares[owner(of: id, in: descriptor), default: []].append(id)
         }
-        let groups = shares.keys.sorted()
-        guard groups.count > 1, collation == nil, isList(filter["_id"]), hasFieldsOnly(filter) else {
-            return Targets(groups)
+        let chunks = shares.keys.sorted()
+        guard chunks.count > 1, collation == nil, isList(filter["_id"]), hasFieldsOnly(filter) else {
+            return Targets(chunks)
         }
         return Targets(
-            groups,
-            filters: groups.map { group in
+            chunks,
+            filters: chunks.map { chunk in
                 var own = filter
-                own.set("_id", ["$in": .array(BSONArray(shares[group]!))])
+                own.set("_id", ["$in": .array(BSONArray(shares[chunk]!))])
                 return own
             })
     }
@@ -97,24 +95,30 @@ enum Targeting {
     }
 }
 
-/// The groups that can hold documents which match a filter.
+/// The chunks that can hold documents which match a filter.
 struct Targets: Sendable {
     /// In ascending order.
-    let groups: [GroupID]
-    /// For each group the filter with those `_id`s only that it can hold; empty when all are told the same. So a list of many is
+    let chunks: [ChunkReference]
+    /// For each chunk the filter with those `_id`s only that it can hold; empty when all are told the same. So a list of many is
     /// read once by the router and once by the groups together, and not by each of them.
     private let filters: [Document]
 
-    init(_ groups: [GroupID], filters: [Document] = []) {
-        self.groups = groups
+    init(_ chunks: [ChunkReference], filters: [Document] = []) {
+        self.chunks = chunks
         self.filters = filters
     }
 
     var haveOwnFilters: Bool { !filters.isEmpty }
 
-    /// What the group at a place is asked when all are asked `body`, in which the filter has that name.
-    func body(_ body: Document, at place: Int, filterNamed name: String = "filter") -> Document {
-        haveOwnFilters ? body.replacing(name, with: .document(filters[place])) : body
+    var groups: [GroupID] { chunks.map(\.group) }
+
+    /// One question for each chunk, in their order: `body`, with the chunk's own filter if it has one.
+    func questions(_ operation: GroupOperation, _ body: Document, of descriptor: CollectionDescriptor) -> [Question] {
+        chunks.indices.map { place in
+            var own = ReadBody(body)
+            if haveOwnFilters { own.filter = filters[place] }
+            return Question(operation, to: chunks[place], of: descriptor, body: own.document)
+        }
     }
 }
 

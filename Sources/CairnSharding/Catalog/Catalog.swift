@@ -17,21 +17,14 @@ extension Router {
         defer { if let stamp { caller.giveBack(stamp) } }
         request.session = stamp
         let result = await caller.ask(Question(.meta, request, descriptor), context)
-        do throws(CommandFailure) {
-            return try result.reply()
-        } catch {
-            switch error {
-            case .error(let error): throw error
-            case .stale: throw QueryError(.internalError, "the meta group does not know the catalog")
-            }
+        do throws(QueryError) { return try result.reply() } catch  where error.isStale {
+            throw QueryError(.internalError, "the meta group does not know the catalog")
         }
     }
 
     /// The entry of a name, straight from the meta group's leader.
     func catalogEntry(_ namespace: Namespace, _ context: CommandContext) async throws(QueryError) -> CatalogEntry? {
-        let body: Document = [
-            "filter": ["ns": .string(BSONString(namespace.description))], "limit": 1, "singleBatch": true,
-        ]
+        let body = FindBody(filter: ["ns": .text(namespace.description)], first: 1).document
         let reply = try await askCatalog(.find, CatalogCollections.collections, body: body, context)
         guard let document = reply.documents.first else { return nil }
         return try CatalogEntry(document)
@@ -58,10 +51,9 @@ extension Router {
                         ["epoch": ["$gt": 1], "since": ["$gt": .date(milliseconds: changedSince)]],
                     ])
             }
-            let body: Document = [
-                "filter": .document(filter), "sort": ["_id": 1], "limit": 1000, "batchSize": 1000, "singleBatch": true,
-            ]
-            let reply = try await askCatalog(.find, CatalogCollections.collections, body: body, context)
+            var page = FindBody(filter: filter, first: 1000)
+            page.sort = ["_id": 1]
+            let reply = try await askCatalog(.find, CatalogCollections.collections, body: page.document, context)
             var turnBegan = clock.nanoseconds
             for document in reply.documents {
                 entries.append(try CatalogEntry(document))
@@ -78,7 +70,7 @@ extension Router {
             "query": ["_id": "collection"], "update": ["$inc": ["last": .int64(1)]], "upsert": true, "new": true,
         ]
         let reply = try await askCatalog(.findAndModify, CatalogCollections.counters, body: body, context)
-        guard case .document(let counter)? = reply.body["value"], let last = try counter.integer("last"),
+        guard let counter = FindAndModifyReply(reply.body).image, let last = try counter.integer("last"),
             let id = UInt32(exactly: last - 1 + CatalogCollections.firstUserID)
         else { throw QueryError(.internalError, "no more numbers for collections") }
         return CollectionID(id)
@@ -89,7 +81,7 @@ extension Router {
     func addCatalogEntry(_ entry: CatalogEntry, _ context: CommandContext) async throws(QueryError) -> Bool {
         let reply = try await askCatalog(
             .insert, CatalogCollections.collections, documents: [entry.document], context)
-        guard let error = try firstWriteError(reply.body) else { return true }
+        guard let error = WriteReply(reply.body).firstError else { return true }
         guard error.code == .duplicateKey else { throw error }
         return false
     }
@@ -102,11 +94,11 @@ extension Router {
         let reply = try await askCatalog(
             .update, CatalogCollections.collections, documents: [Router.replacement(entry, ifEpoch: epoch, state)],
             context)
-        if let error = try firstWriteError(reply.body) {
+        if let error = WriteReply(reply.body).firstError {
             guard error.code == .duplicateKey else { throw error }
             return false
         }
-        return try reply.body.integer("n") == 1
+        return try WriteReply(reply.body).matched() == 1
     }
 
     /// The statement that replaces an entry whose epoch and state still are these.
@@ -131,19 +123,7 @@ extension Router {
         let statements = ids.map { id -> Document in ["q": ["_id": .int64(Int64(id.rawValue))], "limit": 1] }
         let reply = try await askCatalog(
             .delete, CatalogCollections.collections, documents: statements, context)
-        if let error = try firstWriteError(reply.body) { throw error }
+        if let error = WriteReply(reply.body).firstError { throw error }
     }
 
-    /// The first of a group's or a command's `writeErrors`, with what MongoDB tells beside the message.
-    func firstWriteError(_ reply: Document) throws(QueryError) -> QueryError? {
-        guard let error = try reply.list("writeErrors")?.documents(of: "writeErrors").first else { return nil }
-        let code = ErrorCode(rawValue: Int32(clamping: try error.integer("code") ?? 1))
-        var details = DocumentBuilder()
-        for name in ["keyPattern", "keyValue", "errInfo"] {
-            if let value = error[name] { details.append(name, value) }
-        }
-        return QueryError(
-            code, try error.string("errmsg") ?? "the write failed",
-            details: details.isEmpty ? nil : details.finish())
-    }
 }

@@ -68,8 +68,7 @@ extension Router {
         _ namespace: Namespace, _ context: CommandContext,
         _ change: (CollectionDescriptor) throws(QueryError) -> CollectionDescriptor?
     ) async throws(QueryError) -> (descriptor: CollectionDescriptor, changed: Bool) {
-        var retries = StaleRetries()
-        while true {
+        try await repeatingWhileStale(context) { (_) async throws(QueryError) in
             guard let current = try await changeable(namespace, context) else {
                 throw QueryError(.namespaceNotFound, "ns does not exist: \(namespace)")
             }
@@ -81,7 +80,7 @@ extension Router {
                 try await install(new, context)
                 return (new, true)
             }
-            try await retries.next(self, context)
+            throw .stale
         }
     }
 
@@ -92,22 +91,12 @@ extension Router {
     func install(
         _ descriptor: CollectionDescriptor, on groups: [GroupID]? = nil, yields: Bool = false, _ context: CommandContext
     ) async throws(QueryError) {
-        let body = yields ? descriptor.document.appending("yields", true) : descriptor.document
-        let questions = (groups ?? descriptor.groups).map { group in
-            Question(
-                group,
-                GroupRequest(
-                    .installDescriptor, collection: descriptor.id, epoch: descriptor.epoch, body: body),
-                descriptor)
-        }
-        do throws(CommandFailure) {
-            _ = try await caller.ask(questions, context).replies()
-        } catch {
-            switch error {
-            case .error(let error): throw error
+        let request = GroupRequest(
+            .installDescriptor, collection: descriptor.id, epoch: descriptor.epoch,
+            body: InstallBody(descriptor: descriptor, yields: yields).document)
+        let questions = (groups ?? descriptor.groups).map { Question($0, request, descriptor) }
+        do throws(QueryError) { _ = try await caller.ask(questions, context).replies() } catch  where error.isStale {
             // Someone was faster with a newer one, which fences as well.
-            case .stale: return
-            }
         }
     }
 
@@ -116,17 +105,17 @@ extension Router {
     func dropCollection(_ namespace: Namespace, _ context: CommandContext) async throws(QueryError)
         -> CollectionDescriptor?
     {
-        var retries = StaleRetries()
-        while let current = try await catalogued(namespace, fresh: true, context) {
+        try await repeatingWhileStale(context) { (_) async throws(QueryError) in
+            guard let current = try await catalogued(namespace, fresh: true, context) else {
+                return nil
+            }
             if current.isView {
                 if try await removeView(current, context) { return current }
-                try await retries.next(self, context)
-                continue
+                throw .stale
             }
             if try await drop([current], context).isEmpty { return current }
-            try await retries.next(self, context)
+            throw .stale
         }
-        return nil
     }
 
     /// Drops collections together, in as many rounds as one takes.
@@ -143,14 +132,11 @@ extension Router {
             return CatalogEntry(gone, state: .dropping, since: clock.wallMilliseconds)
         }
         let reply = try await askCatalog(
-            .update, CatalogCollections.collections, body: ["each": true],
+            .update, CatalogCollections.collections, body: WriteBody(wantsEach: true).document,
             documents: zip(entries, collections).map { Router.replacement($0, ifEpoch: $1.epoch, state) },
             context)
-        if let error = try firstWriteError(reply.body) { throw error }
-        let areGone: [Bool]
-        do throws(CommandFailure) { areGone = try reply.body.eachCounts().map { $1.matched > 0 } } catch {
-            throw error.queryError
-        }
+        if let error = WriteReply(reply.body).firstError { throw error }
+        let areGone = try WriteReply(reply.body).each().map { $0.matched > 0 }
         let gone = zip(entries, areGone).filter { $1 }.map(\.0.descriptor)
         for collection in gone { shardMap.forget(Namespace(trusted: collection.database, collection.name)) }
         if !gone.isEmpty { try await finishDrop(gone, context) }
@@ -166,7 +152,8 @@ extension Router {
             switch result {
             case .success, .failure(.droppedCollection): continue
             case .failure(let failure):
-                guard case .error(let error) = CommandFailure(failure) else {
+                let error = QueryError(failure)
+                guard !error.isStale else {
                     throw QueryError(
                         .internalError, "a group refused to drop one of the collections \(collections.map(\.id))")
                 }
@@ -207,20 +194,6 @@ extension Router {
                 _ = try? await drop([entry.descriptor], in: .filling, context)
             case .ready, .dropping, .filling: continue
             }
-        }
-    }
-}
-
-extension Document {
-    /// A group's `count`, which must be there.
-    func countField(_ name: String = "count") throws(CommandFailure) -> Int64 {
-        do throws(QueryError) {
-            guard let count = try integer(name) else {
-                throw QueryError(.internalError, "a group's answer has no \(name)")
-            }
-            return count
-        } catch {
-            throw .error(error)
         }
     }
 }

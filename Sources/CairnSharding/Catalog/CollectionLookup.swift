@@ -32,8 +32,11 @@ extension Router {
     /// The entry of a name, straight from the meta group; nil when there is none. Not while the collection is between two
     /// places, which takes moments, and not as a router that is gone has left it.
     func settledEntry(_ namespace: Namespace, _ context: CommandContext) async throws(QueryError) -> CatalogEntry? {
-        var retries = StaleRetries()
-        while let entry = try await catalogEntry(namespace, context), entry.state != .dropping {
+        try await repeatingWhileStale(context) { (_) async throws(QueryError) in
+            guard let entry = try await catalogEntry(namespace, context), entry.state != .dropping else {
+                shardMap.forget(namespace)
+                return nil
+            }
             if entry.isBeingCopied, isAbandoned(entry) {
                 try await reopen(entry, context)
             } else if entry.state != .moving {
@@ -44,10 +47,8 @@ extension Router {
                 }
                 return entry
             }
-            try await retries.next(self, context)
+            throw .stale
         }
-        shardMap.forget(namespace)
-        return nil
     }
 
     /// The collection of that name, made with default options when there is none, as the first write to it does.

@@ -14,8 +14,7 @@ extension Router {
     func replaceCollection(
         _ from: Namespace, over target: Namespace, since model: CollectionDescriptor? = nil, _ context: CommandContext
     ) async throws(QueryError) {
-        var retries = StaleRetries()
-        while true {
+        try await repeatingWhileStale(context) { (_) async throws(QueryError) in
             guard let current = try await changeable(from, context) else {
                 throw QueryError(.namespaceNotFound, "Source collection \(from) does not exist")
             }
@@ -37,7 +36,7 @@ extension Router {
                     return try await finishRename(renamed, from: from, to: target, context)
                 }
             }
-            try await retries.next(self, context)
+            throw .stale
         }
     }
 
@@ -74,8 +73,8 @@ extension Router {
                 Router.replacement(
                     CatalogEntry(renamed, since: clock.wallMilliseconds), ifEpoch: renamed.epoch - 1),
             ], context)
-        if let error = try firstWriteError(reply.body), error.code != .duplicateKey { throw error }
-        switch try reply.body.integer("n") {
+        if let error = WriteReply(reply.body).firstError, error.code != .duplicateKey { throw error }
+        switch try WriteReply(reply.body).matched() {
         case 2:
             try await finishRename(renamed, from: from, to: target, context)
             // What is to stay for a while is dropped by others, see `resumeCatalogWork`.

@@ -106,8 +106,10 @@ extension Router {
             return Router.done
         }
         try await checkCase(ofDatabase: to.database, context)
-        var retries = StaleRetries()
-        while let current = try await changeable(from, context) {
+        return try await repeatingWhileStale(context) { (_) async throws(QueryError) in
+            guard let current = try await changeable(from, context) else {
+                throw QueryError(.namespaceNotFound, "Source collection \(from) does not exist")
+            }
             var renamed = current
             renamed.database = to.database
             renamed.name = to.collection
@@ -120,9 +122,8 @@ extension Router {
             guard try await collection(to, fresh: true, context) == nil else {
                 throw QueryError(.namespaceExists, "target namespace exists")
             }
-            try await retries.next(self, context)
+            throw .stale
         }
-        throw QueryError(.namespaceNotFound, "Source collection \(from) does not exist")
     }
 
     /// `listCollections`.

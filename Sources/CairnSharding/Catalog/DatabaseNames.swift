@@ -6,11 +6,9 @@ extension Router {
     func checkCase(ofDatabase name: String, _ context: CommandContext) async throws(QueryError) {
         func database(matching patterns: [String]) async throws(QueryError) -> String? {
             let values = patterns.map { Value.regex(RegularExpression(pattern: BSONString($0), options: "")) }
-            let body: Document = [
-                "filter": ["ns": ["$in": .array(BSONArray(values))]], "projection": ["db": 1], "hint": "ns_1",
-                "limit": 1, "singleBatch": true,
-            ]
-            let reply = try await askCatalog(.find, CatalogCollections.collections, body: body, context)
+            var body = FindBody(filter: ["ns": ["$in": .array(BSONArray(values))]], projection: ["db": 1], first: 1)
+            body.hint = "ns_1"
+            let reply = try await askCatalog(.find, CatalogCollections.collections, body: body.document, context)
             return reply.documents.first?["db"]?.stringValue
         }
         // A name has no backslash, so it cannot end its quotation.

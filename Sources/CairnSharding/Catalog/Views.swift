@@ -24,8 +24,7 @@ extension Router {
                 try Collation.parse(given)
             })
         let context = command.context
-        var retries = StaleRetries()
-        while true {
+        return try await repeatingWhileStale(context) { (_) async throws(QueryError) in
             if let existing = try await catalogued(namespace, fresh: true, context) {
                 guard existing.options == definition.options else {
                     throw QueryError(.namespaceExists, "Namespace \(namespace) already exists")
@@ -39,7 +38,7 @@ extension Router {
             {
                 return Router.done
             }
-            try await retries.next(self, context)
+            throw .stale
         }
     }
 
@@ -53,8 +52,10 @@ extension Router {
         let context = command.context
         let source = try viewSource(command.body, "collMod.viewOn")
         let pipeline = try command.body.list("pipeline")?.documents(of: "pipeline")
-        var retries = StaleRetries()
-        while let current = try await catalogued(namespace, fresh: true, context) {
+        return try await repeatingWhileStale(context) { (_) async throws(QueryError) in
+            guard let current = try await catalogued(namespace, fresh: true, context) else {
+                throw QueryError(.namespaceNotFound, "ns does not exist: \(namespace)")
+            }
             guard let former = try ViewDefinition(current) else {
                 throw QueryError(.invalidOptions, "option only supported on a view: viewOn")
             }
@@ -67,9 +68,8 @@ extension Router {
             changed.options = definition.options
             let entry = CatalogEntry(changed, since: clock.wallMilliseconds)
             if try await replaceCatalogEntry(entry, ifEpoch: current.epoch, context) { return Router.done }
-            try await retries.next(self, context)
+            throw .stale
         }
-        throw QueryError(.namespaceNotFound, "ns does not exist: \(namespace)")
     }
 
     /// Takes a view out of the catalog, unless somebody changed it meanwhile.
@@ -79,8 +79,8 @@ extension Router {
         ]
         let reply = try await askCatalog(
             .delete, CatalogCollections.collections, documents: [statement], context)
-        if let error = try firstWriteError(reply.body) { throw error }
-        return try reply.body.integer("n") == 1
+        if let error = WriteReply(reply.body).firstError { throw error }
+        return try WriteReply(reply.body).matched() == 1
     }
 
     private func viewSource(_ body: Document, _ field: String) throws(QueryError) -> String? {

@@ -18,6 +18,14 @@ extension Router {
         return builder.finish()
     }
 
+    /// What a client is told when its command has ended with an error.
+    static func reply(to command: ClientCommand, failingWith error: QueryError) -> Document {
+        if error.code == .hostUnreachable, command.body["maxTimeMS"]?.isTruthy == true {
+            return errorReply(QueryError(.maxTimeMSExpired, "operation exceeded time limit: \(error.message)"))
+        }
+        return errorReply(error, retryable: command.session != nil && isWorthDriversRetry(error))
+    }
+
     /// Whether an error says that the cluster, not the request, was at fault, so that a numbered write may be sent again.
     static func isRetryable(_ error: QueryError) -> Bool {
         switch error.code {

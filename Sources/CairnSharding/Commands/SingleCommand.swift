@@ -70,10 +70,7 @@ extension Router {
         // The same document under the same number, should it have to be sent again: an earlier try may have been carried out.
         var again = command
         again.sequences[0].documents[0] = document
-        let request = GroupRequest(.insert, collection: descriptor.id, epoch: descriptor.epoch, documents: [document])
-        startWrite(again, request, on: id, of: descriptor, completion) { reply throws(CommandFailure) in
-            try Self.insertReply(reply)
-        }
+        startWrite(again, .insert, document, on: id, of: descriptor, completion)
         return true
     }
 
@@ -84,10 +81,7 @@ extension Router {
             let (_, descriptor) = collection(arguments.collection, ofSimple: command),
             let id = Targeting.plainID(in: filter, of: descriptor)
         else { return false }
-        let request = GroupRequest(.update, collection: descriptor.id, epoch: descriptor.epoch, documents: [statement])
-        startWrite(command, request, on: id, of: descriptor, completion) { reply throws(CommandFailure) in
-            try Self.updateReply(reply)
-        }
+        startWrite(command, .update, statement, on: id, of: descriptor, completion)
         return true
     }
 
@@ -97,41 +91,44 @@ extension Router {
         guard command.sequences.isEmpty, let arguments = SingleArguments(command),
             let (namespace, descriptor) = collection(arguments.collection, ofSimple: command)
         else { return false }
-        guard let (group, body) = question(ofFind: command, arguments, in: descriptor) else {
+        guard let question = question(ofFind: command, arguments, in: descriptor) else {
             return beginJointFind(command, arguments, namespace, descriptor, cancellation, completion)
         }
-        let request = GroupRequest(.find, collection: descriptor.id, epoch: descriptor.epoch, body: body)
-        startRead(command, request, of: group, descriptor, namespace, cancellation, completion)
+        startRead(command, question, namespace, cancellation, completion)
         return true
     }
 
     /// Asks one group, whose answer is the command's first batch.
     func startRead(
-        _ command: ClientCommand, _ request: GroupRequest, of group: GroupID, _ descriptor: CollectionDescriptor,
-        _ namespace: Namespace, _ cancellation: Cancellation?, _ completion: @escaping (SingleOutcome) -> Void
+        _ command: ClientCommand, _ question: Question, _ namespace: Namespace, _ cancellation: Cancellation?,
+        _ completion: @escaping (SingleOutcome) -> Void
     ) {
         let context = CommandContext(deadline: command.deadline ?? .max)
-        let giveUp = caller.startNoting(Question(group, request, descriptor), context) {
-            [self] result, node in
+        let giveUp = caller.startNoting(question, context) { [self] result, node in
             cancellation?.action = nil
-            do throws(CommandFailure) {
-                let reply = try result.reply()
-                giveFirstBatch(reply, to: command, request, of: group, at: node, namespace, completion)
+            do throws(QueryError) {
+                giveFirstBatch(
+                    try result.reply(), to: command, question.request, of: question.group, at: node, namespace,
+                    completion)
             } catch {
-                switch error {
-                case .stale:
-                    var again = command
-                    again.deadline = context.deadline
-                    completion(.startOver(again))
-                case .error(let error): completion(.reply(Router.errorReply(error)))
-                }
+                completion(Self.outcome(of: command, failingWith: error, context))
             }
         }
         // It may have been answered already.
         if let giveUp { cancellation?.action = giveUp }
     }
 
-    /// A page of documents in an order, which one node gives for all groups; see ``readJointly(_:_:on:of:_:)``.
+    /// Errors become the replies that they become on the long way, which also decides about a stale map.
+    private static func outcome(
+        of command: ClientCommand, failingWith error: QueryError, _ context: CommandContext
+    ) -> SingleOutcome {
+        guard error.isStale else { return .reply(reply(to: command, failingWith: error)) }
+        var again = command
+        again.deadline = context.deadline
+        return .startOver(again)
+    }
+
+    /// A page of documents in an order, which one node gives for all groups: the first way of a ``ReadRoute``.
     private func beginJointFind(
         _ command: ClientCommand, _ arguments: SingleArguments, _ namespace: Namespace,
         _ descriptor: CollectionDescriptor, _ cancellation: Cancellation?,
@@ -142,26 +139,23 @@ extension Router {
             // No more than the first batch, so that no cursor is left.
             query.limit > 0, query.limit <= query.batchSize ?? Self.pageMax
         else { return false }
-        var whole = query
-        whole.batchSize = nil
-        whole.isSingleBatch = false
-        let body = whole.groupBody(isMerged: false, withoutProjection: false)
-        guard let question = jointQuestion(.find, body, on: descriptor.groups, of: descriptor) else { return false }
+        guard let request = jointRequest(.find, query.wholeBody, on: descriptor.groups, of: descriptor),
+            let node = ReadRoute.jointNode(
+                for: request, in: readSurroundings, now: clock.nanoseconds, &readMemory, random: random)
+        else { return false }
         let context = CommandContext(deadline: command.deadline ?? .max)
-        let giveUp = caller.startNoting(question, jointStep(of: context)) { [self] result, _ in
+        let giveUp = caller.startNoting(jointQuestion(request, at: node), jointStep(of: context)) { [self] result, _ in
             cancellation?.action = nil
-            do throws(CommandFailure) {
-                if let reply = try wholeReply(result, to: question) {
-                    let name = namespace.description
-                    return completion(
-                        .reply(Router.cursorReply(id: 0, namespace: name, batch: reply.documents, isFirst: true)))
-                }
+            do throws(QueryError) {
+                let (documents, outcome) = try result.jointOutcome()
+                ReadRoute.note(outcome, ofJoint: request, now: clock.nanoseconds, &readMemory)
+                guard outcome == .answered else { throw .stale }
+                completion(
+                    .reply(Router.cursorReply(id: 0, namespace: namespace.description, batch: documents, isFirst: true))
+                )
             } catch {
-                if case .error(let error) = error { return completion(.reply(Router.errorReply(error))) }
+                completion(Self.outcome(of: command, failingWith: error, context))
             }
-            var again = command
-            again.deadline = context.deadline
-            completion(.startOver(again))
         }
         if let giveUp { cancellation?.action = giveUp }
         return true
@@ -170,21 +164,20 @@ extension Router {
     /// Documents of a first batch when the client does not say how many.
     private static let pageMax: Int64 = 101
 
-    /// The group that has all of the documents, and what it is asked; nil when there are several, or a closer look is needed.
+    /// What the one chunk is asked that has all of the documents; nil when there are several, or a closer look is needed.
     private func question(
         ofFind command: ClientCommand, _ arguments: SingleArguments, in descriptor: CollectionDescriptor
-    ) -> (group: GroupID, body: Document)? {
+    ) -> Question? {
         let filter = arguments.filter ?? Document()
         if !arguments.hasOrder, let id = Targeting.plainID(in: filter, of: descriptor) {
-            var body = DocumentBuilder(capacity: filter.byteCount + (arguments.projection?.byteCount ?? 0) + 40)
-            body.append("filter", .document(filter))
-            if let projection = arguments.projection { body.append("projection", .document(projection)) }
-            return (Targeting.group(of: id, in: descriptor), body.finish())
+            let body = FindBody(filter: filter, projection: arguments.projection).document
+            return Question(.find, to: Targeting.owner(of: id, in: descriptor), of: descriptor, body: body)
         }
-        guard descriptor.chunks.count == 1, command.body.byteCount <= options.argumentBytesAtOnce,
+        guard let owner = descriptor.soleOwner, command.body.byteCount <= options.argumentBytesAtOnce,
             let query = try? FindArguments(command.body)
         else { return nil }
-        return (descriptor.chunks[0].group, query.groupBody(isMerged: false, withoutProjection: false))
+        return Question(
+            .find, to: owner, of: descriptor, body: query.groupBody(isMerged: false, withoutProjection: false))
     }
 
     /// Gives the reply to a find that one group answered, whose cursor, if it has one, becomes the client's.
@@ -196,7 +189,7 @@ extension Router {
         var id: Int64 = 0
         let count = Int64(reply.documents.count)
         var left: Int64 = 0
-        if reply.openCursor != 0 || count == request.body["batchSize"]?.int64Exactly ?? Self.pageMax {
+        if reply.openCursor != 0 || count == ReadBody(request.body).batchSize ?? Self.pageMax {
             let query = command.name == "find" ? try? FindArguments(command.body) : nil
             left = query?.isSingleBatch == true ? 0 : (query?.documentsMax ?? .max) - count
         }
@@ -220,36 +213,28 @@ extension Router {
         workers.run(makeReply) { completion(.reply($0)) }
     }
 
-    /// Sends a write to the group that owns `id`, numbered so that it may be sent again.
+    /// Sends a write of one statement to the chunk that owns `id`, numbered so that it may be sent again.
     private func startWrite(
-        _ command: ClientCommand, _ request: GroupRequest, on id: Value, of descriptor: CollectionDescriptor,
-        _ completion: @escaping (SingleOutcome) -> Void,
-        reply: @escaping (GroupReply) throws(CommandFailure) -> Document
+        _ command: ClientCommand, _ operation: GroupOperation, _ statement: Document, on id: Value,
+        of descriptor: CollectionDescriptor, _ completion: @escaping (SingleOutcome) -> Void
     ) {
         let stamp = command.session ?? command.routersStamp ?? caller.takeSession()
         let context = command.deadline.map { CommandContext(deadline: $0) } ?? ownStep
-        var request = request
-        request.session = stamp
-        request.statementIDs = [0]
-        // Chunks cover every slot, an invariant of descriptors.
-        let group = Targeting.group(of: id, in: descriptor)
-        caller.start(Question(group, request, descriptor), context) { [self] result in
+        var question = Question(
+            operation, to: Targeting.owner(of: id, in: descriptor), of: descriptor, documents: [statement])
+        question.request.session = stamp
+        question.request.statementIDs = [0]
+        caller.start(question, context) { [self] result in
             let outcome: SingleOutcome
-            do throws(CommandFailure) {
-                outcome = .reply(try reply(result.reply()))
+            do throws(QueryError) {
+                outcome = .reply(try Self.reply(to: WriteReply(result.reply().body), isUpdate: operation == .update))
             } catch {
-                switch error {
-                case .stale:
-                    var again = command
-                    again.deadline = context.deadline
-                    if command.session == nil { again.routersStamp = stamp }
-                    return completion(.startOver(again))
-                case .error(let error):
-                    let isRetryable = command.session != nil && Router.isWorthDriversRetry(error)
-                    outcome = .reply(Router.errorReply(error, retryable: isRetryable))
-                }
+                var again = command
+                if command.session == nil { again.routersStamp = stamp }
+                outcome = Self.outcome(of: again, failingWith: error, context)
             }
-            if command.session == nil { caller.giveBack(stamp) }
+            // The long way goes on under the same number, and gives it back.
+            if command.session == nil, case .reply = outcome { caller.giveBack(stamp) }
             completion(outcome)
         }
     }
@@ -263,28 +248,15 @@ extension Router {
         return (namespace, descriptor)
     }
 
-    private static func insertReply(_ reply: GroupReply) throws(CommandFailure) -> Document {
-        let stored = try reply.body.countField("n")
-        let refused = try reply.body.writeErrors()
-        if stored == 1, refused.isEmpty { return insertedOne }
-        var builder = DocumentBuilder()
-        builder.append("n", .int32(Int32(clamping: stored)))
-        append(writeErrors: refused.map { ($0.0, writeError($0.1, at: $0.0)) }, to: &builder)
-        builder.append("ok", .double(1))
-        return builder.finish()
-    }
-
-    private static func updateReply(_ reply: GroupReply) throws(CommandFailure) -> Document {
-        let matched = try reply.body.countField("n")
-        let modified = try reply.body.countField("nModified")
-        let refused = try reply.body.writeErrors()
-        if matched == 1, modified == 1, refused.isEmpty { return updatedOne }
-        var builder = DocumentBuilder()
-        builder.append("n", number(matched))
-        builder.append("nModified", number(modified))
-        append(writeErrors: refused.map { ($0.0, writeError($0.1, at: $0.0)) }, to: &builder)
-        builder.append("ok", .double(1))
-        return builder.finish()
+    private static func reply(to written: WriteReply, isUpdate: Bool) throws(QueryError) -> Document {
+        let outcome = WriteOutcome(
+            matched: try written.matched(), modified: isUpdate ? written.modified : 0,
+            errors: written.errors.map { ($0.index, writeError($0.error, at: $0.index)) })
+        if outcome.matched == 1, outcome.errors.isEmpty {
+            if !isUpdate { return insertedOne }
+            if outcome.modified == 1 { return updatedOne }
+        }
+        return outcome.reply(isUpdate: isUpdate)
     }
 
     private static let insertedOne: Document = ["n": 1, "ok": 1.0]

@@ -81,10 +81,14 @@ extension Router {
         }
     }
 
-    /// The one group that can hold the document which a filter names by its `_id`, if it does.
-    func group(
-        for filter: Document, in descriptor: CollectionDescriptor, _ collation: Collation?, _ context: CommandContext
-    ) async throws(QueryError) -> GroupID? {
+    /// The one chunk that can hold what a filter means: the collection's only one, or that of the `_id` that it names.
+    ///
+    /// - Parameter given: the statement's collation.
+    func owner(
+        for filter: Document, _ given: Document?, in descriptor: CollectionDescriptor, _ context: CommandContext
+    ) async throws(QueryError) -> ChunkReference? {
+        if let sole = descriptor.soleOwner { return sole }
+        let collation = try descriptor.collation(asGiven: given)
         let id: Value?
         if filter.byteCount <= options.argumentBytesAtOnce {
             id = try Targeting.id(in: filter, collation)
@@ -93,7 +97,7 @@ extension Router {
                 try Targeting.id(in: filter, collation)
             }
         }
-        return id.map { Targeting.group(of: $0, in: descriptor) }
+        return id.map { Targeting.owner(of: $0, in: descriptor) }
     }
 }
 

@@ -333,7 +333,7 @@ final class RouterCursor {
                 streams[index].group,
                 GroupRequest(
                     .getMore, collection: .system,
-                    body: ["cursor": .int64(streams[index].cursor), "batchSize": .int32(Int32(size))]),
+                    body: GetMoreBody(cursor: streams[index].cursor, batchSize: size).document),
                 at: streams[index].node)
         }
         for (index, result) in zip(indexes, await router.caller.ask(questions, context)) {

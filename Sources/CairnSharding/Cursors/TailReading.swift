@@ -13,7 +13,7 @@ final class TailReading {
     private let namespace: Namespace
     private let collection: CollectionID
     private let query: FindArguments
-    private var position: Int64 = 0
+    private var position: UInt64 = 0
     private var skip: Int64
     /// Documents that may still be given out; nil without a limit.
     private var remaining: Int64?
@@ -46,26 +46,17 @@ final class TailReading {
 
     private func read(_ size: Int?, patience: UInt64, _ context: CommandContext) async throws(QueryError) -> [Document]
     {
-        var retries = StaleRetries()
-        var isFresh = false
-        while true {
-            guard let descriptor = try await router.collection(namespace, fresh: isFresh, context),
-                descriptor.id == collection, let group = descriptor.groups.first
-            else {
-                isFinished = true
-                throw QueryError(.queryPlanKilled, "collection dropped")
-            }
-            let request = GroupRequest(
-                .find, collection: descriptor.id, epoch: descriptor.epoch, body: body(size, patience))
-            do throws(CommandFailure) {
-                return try note(
-                    try await router.caller.ask(Question(group, request, descriptor), context).reply())
-            } catch {
-                guard case .stale = error else { throw error.queryError }
-                try await retries.next(router, context)
-                isFresh = true
-            }
+        let batch = try await router.withOwners(of: namespace, context) {
+            (descriptor, _) async throws(QueryError) -> [Document]? in
+            guard descriptor.id == collection, let owner = descriptor.owners.first else { return nil }
+            let question = Question(.find, to: owner, of: descriptor, body: body(size, patience))
+            return try note(await router.caller.ask(question, context).reply())
         }
+        guard case let batch?? = batch else {
+            isFinished = true
+            throw QueryError(.queryPlanKilled, "collection dropped")
+        }
+        return batch
     }
 
     private func body(_ size: Int?, _ patience: UInt64) -> Document {
@@ -75,20 +66,18 @@ final class TailReading {
         query.skip = skip
         query.limit = remaining ?? 0
         query.batchSize = size.map { Int64($0) }
-        var body = query.groupBody(isMerged: false, withoutProjection: false)
-        var place: Document = ["after": .int64(position)]
-        if patience >= 1_000_000 { place.set("awaitMilliseconds", .int64(Int64(patience / 1_000_000))) }
-        body.set("tail", .document(place))
-        return body
+        var body = ReadBody(query.groupBody(isMerged: false, withoutProjection: false))
+        body.tail = TailPlace(after: position, awaitMilliseconds: patience / 1_000_000)
+        return body.document
     }
 
-    private func note(_ reply: GroupReply) throws(CommandFailure) -> [Document] {
-        position = try reply.body.countField("position")
-        skip -= try reply.body.countField("skipped")
+    private func note(_ reply: GroupReply) throws(QueryError) -> [Document] {
+        let found = TailReply(reply.body)
+        position = try found.position()
+        skip -= found.skipped
         if let left = remaining { remaining = left - Int64(reply.documents.count) }
         // As in MongoDB, nobody waits for the first document of an empty collection.
-        let isEmpty = try reply.body.countField() == 0
-        isFinished = remaining == 0 || isEmpty
+        isFinished = remaining == 0 || found.count == 0
         return reply.documents
     }
 }

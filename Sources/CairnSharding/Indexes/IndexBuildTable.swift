@@ -41,10 +41,10 @@ public struct IndexBuildTable {
     }
 
     /// Takes note of what a group says of a step.
-    mutating func note(_ step: Document, of group: GroupID, _ build: Int) {
+    mutating func note(_ step: StepReply, of group: GroupID, _ build: Int) {
         guard var progress = builds[build] else { return }
-        progress.done += step["scanned"]?.int64Exactly ?? 0
-        progress.slots[group] = step.flag("done") == true ? progress.owned[group] : step["slots"]?.intExactly
+        progress.done += step.scanned
+        progress.slots[group] = step.isDone ? progress.owned[group] : step.slots
         builds[build] = progress
     }
 

@@ -10,7 +10,7 @@ extension Router {
     /// - Throws: code 117 when a node of an earlier build might not be able to read one of them.
     func sharedRules(storing collations: [Document], _ context: CommandContext) async throws(QueryError) -> String? {
         let reply = try await askCatalog(.members, CatalogCollections.collections, context)
-        if let version = reply.body["rules"]?.stringValue { return version }
+        if let version = MembersReply(reply.body).sharedRules { return version }
         for given in collations {
             guard let collation = try Collation.parse(given), collation.former == nil else { continue }
             throw QueryError(

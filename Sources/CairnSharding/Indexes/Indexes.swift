@@ -67,8 +67,7 @@ extension Router {
         var before = 0
         var isCopied = false
         var indexes: [IndexDescriptor] = []
-        var retries = StaleRetries()
-        while true {
+        return try await repeatingWhileStale(command.unhurried) { (_) async throws(QueryError) in
             try await replaceByCopy(namespace, for: command) { (current) throws(QueryError) in
                 let planned = try Router.adding(wanted, rules, to: current)
                 guard planned.needsOneGroup else { return nil }
@@ -91,7 +90,7 @@ extension Router {
                 }
                 return (before, descriptor, indexes)
             } catch  where error.code == .conflictingOperationInProgress {
-                try await retries.next(self, context)
+                throw .stale
             }
         }
     }
@@ -150,48 +149,35 @@ extension Router {
         let namespace = Namespace(trusted: descriptor.database, descriptor.name)
         let build = indexBuilds.begin(index, on: namespace, descriptor)
         defer { indexBuilds.end(build) }
-        var unfinished: [(group: GroupID, resume: Value?)] = descriptor.groups.map { ($0, nil) }
-        var epoch = descriptor.epoch
-        var newest = descriptor
-        var retries = StaleRetries()
-        while !unfinished.isEmpty {
-            let context = ownStep
-            let questions = unfinished.map { group, resume in
-                var body: Document = ["index": .int32(Int32(index.id.rawValue))]
-                if let resume { body.set("resume", resume) }
-                return Question(
-                    group, GroupRequest(.buildIndex, collection: descriptor.id, epoch: epoch, body: body),
-                    newest)
+        var unfinished: [(chunk: ChunkReference, resume: Binary?)] = descriptor.owners.map { ($0, nil) }
+        let dropped = QueryError(.indexBuildAborted, "the index was dropped while it was built")
+        let filled: Void? = try await withOwners(of: namespace, known: descriptor, .endless) {
+            (current, _) async throws(QueryError) in
+            guard current.uuid == descriptor.uuid, current.indexes.contains(where: { $0.id == index.id }) else {
+                throw dropped
             }
-            try context.checkInterruption()
-            var next: [(group: GroupID, resume: Value?)] = []
-            var isStale = false
-            for ((group, resume), result) in zip(unfinished, await caller.ask(questions, context)) {
-                do throws(CommandFailure) {
-                    let reply = try result.reply()
-                    indexBuilds.note(reply.body, of: group, build)
-                    if reply.body.flag("done") != true { next.append((group, reply.body["resume"] ?? resume)) }
-                } catch {
-                    guard case .stale = error else { throw error.queryError }
-                    isStale = true
-                    next.append((group, resume))
-                }
-            }
-            unfinished = next
-            guard isStale else { continue }
-            // Another change of the collection; go on under its epoch, if the index is still wanted.
-            try await retries.next(self, context)
-            guard let current = try await collection(namespace, fresh: true, context),
-                current.uuid == descriptor.uuid,
-                current.indexes.contains(where: { $0.id == index.id })
-            else { throw QueryError(.indexBuildAborted, "the index was dropped while it was built") }
             // A copy has taken the collection's place, and had the index before its first document.
             if current.id != descriptor.id { return }
-            epoch = current.epoch
-            newest = current
-            let owners = Set(current.groups)
-            unfinished.removeAll { !owners.contains($0.group) }
+            let owners = current.owners
+            unfinished.removeAll { !owners.contains($0.chunk) }
+            while !unfinished.isEmpty {
+                let context = ownStep
+                try context.checkInterruption()
+                let questions = unfinished.map { chunk, resume in
+                    let body = BuildIndexBody(index: index.id, resume: resume)
+                    return Question(.buildIndex, to: chunk, of: current, body: body.document)
+                }
+                let results = await caller.ask(questions, context)
+                unfinished = zip(unfinished, results).compactMap { asked, result in
+                    guard case .success(let reply) = result else { return asked }
+                    let step = StepReply(reply.body)
+                    indexBuilds.note(step, of: asked.chunk.group, build)
+                    return step.isDone ? nil : (asked.chunk, step.resume ?? asked.resume)
+                }
+                _ = try results.replies()
+            }
         }
+        if filled == nil { throw dropped }
     }
 
     /// `listIndexes`.

@@ -85,7 +85,7 @@ extension Router {
                         ],
                         sequences: [("documents", batch)],
                         ownStep))
-                if let error = try firstWriteError(reply) { throw error }
+                if let error = WriteReply(reply).firstError { throw error }
             }
         } catch {
             closeAtGroups(cursor)

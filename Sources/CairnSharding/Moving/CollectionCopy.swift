@@ -36,28 +36,31 @@ extension Router {
         shape: (CollectionDescriptor) throws(QueryError) -> CopyShape?
     ) async throws(QueryError) {
         var tries = 0
-        var retries = StaleRetries()
-        while true {
-            try await awaitCopying(of: namespace, for: command)
-            let context = step(of: command)
-            guard let current = try await changeable(namespace, context) else {
-                throw QueryError(.namespaceNotFound, "source collection \(namespace) does not exist")
-            }
-            guard let wanted = try shape(current) else { return }
-            var entry = CatalogEntry(current, since: clock.wallMilliseconds)
-            if !wanted.yields {
-                guard let begun = try await beginCopying(current, context) else {
-                    try await retries.next(self, context)
-                    continue
-                }
-                entry = begun
-            }
+        while let (entry, wanted) = try await beginCopy(of: namespace, for: command, shape) {
             let copying = CollectionCopying(router: self, original: entry, shape: wanted, for: command)
             do throws(QueryError) {
                 return try await copying.run()
             } catch  where !wanted.yields && Router.isWorthAnotherCopy(error) && tries < Router.copiesMax {
                 tries += 1
             }
+        }
+    }
+
+    /// Makes this router the one that copies the collection; nil when there is no need for a copy.
+    private func beginCopy(
+        of namespace: Namespace, for command: CommandContext,
+        _ shape: (CollectionDescriptor) throws(QueryError) -> CopyShape?
+    ) async throws(QueryError) -> (CatalogEntry, CopyShape)? {
+        try await repeatingWhileStale(command.unhurried) { (_) async throws(QueryError) in
+            try await awaitCopying(of: namespace, for: command)
+            let context = step(of: command)
+            guard let current = try await changeable(namespace, context) else {
+                throw QueryError(.namespaceNotFound, "source collection \(namespace) does not exist")
+            }
+            guard let wanted = try shape(current) else { return nil }
+            if wanted.yields { return (CatalogEntry(current, since: clock.wallMilliseconds), wanted) }
+            guard let begun = try await beginCopying(current, context) else { throw .stale }
+            return (begun, wanted)
         }
     }
 

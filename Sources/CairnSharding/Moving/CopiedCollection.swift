@@ -72,13 +72,14 @@ extension Router {
     /// The collection of that name once nobody copies it; nil when there is none.
     func changeable(_ namespace: Namespace, _ context: CommandContext) async throws(QueryError) -> CollectionDescriptor?
     {
-        var retries = StaleRetries()
-        while let entry = try await settledEntry(namespace, context) {
+        try await repeatingWhileStale(context) { (_) async throws(QueryError) in
+            guard let entry = try await settledEntry(namespace, context) else {
+                return nil
+            }
             try Router.refuseView(entry.descriptor)
             if !entry.isBeingCopied { return entry.descriptor }
-            try await retries.next(self, context)
+            throw .stale
         }
-        return nil
     }
 
     /// Waits until nobody copies the collection, which may take as long as its size asks for.

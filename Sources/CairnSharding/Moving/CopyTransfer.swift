@@ -40,7 +40,7 @@ final class CopyTransfer {
     private let router: Router
     private var source: CollectionDescriptor
     private let copy: CollectionDescriptor
-    private let groups: [GroupID]
+    private let owners: [ChunkReference]
     private let withDocuments: Bool
     private let command: CommandContext
     /// What the copy has everything up to; nil before the first round.
@@ -64,7 +64,7 @@ final class CopyTransfer {
         self.copy = copy
         self.withDocuments = withDocuments
         self.command = command
-        groups = source.groups
+        owners = source.owners
         if withDocuments {
             let new = copy.indexes.filter { index in !source.indexes.contains { $0.name == index.name } }
             let namespace = Namespace(trusted: source.database, source.name)
@@ -93,7 +93,7 @@ final class CopyTransfer {
             if quietSince != nil { try await quiesce() }
             makesWay = number <= Self.patientRoundsMax && quietSince == nil
             let began = router.clock.nanoseconds
-            let versions = try await agreedVersions()
+            let versions = try await router.agreedVersions(of: source.groups, context)
             // Without a common clock there is no moment at which values are unique, so that everything waits for the end.
             guard let version = versions.first, versions.allSatisfy({ $0 == version }) else { return false }
             try await keep([reached, version].compactMap { $0 })
@@ -117,10 +117,10 @@ final class CopyTransfer {
     private func quiesce() async throws(QueryError) {
         let end = router.clock.nanoseconds + Self.quietPatienceNanoseconds
         while true {
-            let milliseconds = Int64(Self.quietNanosecondsMax / 1_000_000)
+            let milliseconds = Self.quietNanosecondsMax / 1_000_000
             var isQuiet = true
             for result in await router.caller.ask(quietQuestions(milliseconds: milliseconds), context) {
-                if try reply(result).body.flag("quiet") != true { isQuiet = false }
+                if try !QuiesceReply(reply(result).body).isQuiet { isQuiet = false }
             }
             if isQuiet || router.clock.nanoseconds >= end { return }
             try context.checkInterruption()
@@ -128,12 +128,10 @@ final class CopyTransfer {
         }
     }
 
-    private func quietQuestions(milliseconds: Int64) -> [Question] {
-        groups.map { group in
-            let body: Document = ["milliseconds": .int64(milliseconds)]
-            return Question(
-                group,
-                GroupRequest(.quiesce, collection: source.id, epoch: source.epoch, body: body))
+    private func quietQuestions(milliseconds: UInt64) -> [Question] {
+        let body = QuiesceBody(milliseconds: milliseconds).document
+        return owners.map {
+            Question($0.group, GroupRequest(.quiesce, collection: $0.id, epoch: source.epoch, body: body))
         }
     }
 
@@ -160,104 +158,84 @@ final class CopyTransfer {
     // MARK: - Pages
 
     private func carry(_ share: CopyShare, to version: Version?) async throws(QueryError) -> Int {
-        var unread: [(group: GroupID, resume: Value?)] = groups.map { ($0, nil) }
+        var unread: [(chunk: ChunkReference, resume: Binary?)] = owners.map { ($0, nil) }
         var pages: [[Document]] = []
         var carried = 0
         while !unread.isEmpty || !pages.isEmpty {
             try context.checkInterruption()
             try await keepOn()
-            let reads = unread.map { question(share, to: version, of: $0.group, resume: $0.resume) }
+            let reads = unread.map { question(share, to: version, of: $0.chunk, resume: $0.resume) }
             let stamps = pages.map { _ in router.caller.takeSession() }
             let writes = zip(pages, stamps).flatMap { self.writes(of: $0, share, $1) }
             let results = await router.caller.ask(reads + writes, context)
             for stamp in stamps { router.caller.giveBack(stamp) }
             for result in results[reads.count...] {
-                if let error = try router.firstWriteError(try reply(result).body) { throw error }
+                if let error = WriteReply(try reply(result).body).firstError { throw error }
             }
             pages = []
-            var next: [(group: GroupID, resume: Value?)] = []
-            for ((group, _), result) in zip(unread, results) {
+            var next: [(chunk: ChunkReference, resume: Binary?)] = []
+            for ((chunk, _), result) in zip(unread, results) {
                 let page = try reply(result)
+                let step = StepReply(page.body)
                 if share == .documents, reached == nil {
-                    for build in builds { router.indexBuilds.note(page.body, of: group, build) }
+                    for build in builds { router.indexBuilds.note(step, of: chunk.group, build) }
                 }
                 carried += page.documents.count
                 if !page.documents.isEmpty { pages.append(page.documents) }
-                if page.body.flag("done") != true { next.append((group, page.body["resume"])) }
+                if !step.isDone { next.append((chunk, step.resume)) }
             }
             unread = next
         }
         return carried
     }
 
-    private func question(_ share: CopyShare, to version: Version?, of group: GroupID, resume: Value?) -> Question {
-        var body: Document = ["share": .text(share.rawValue)]
-        if let reached { body.set("since", .int64(Int64(bitPattern: reached.rawValue))) }
-        if let resume { body.set("resume", resume) }
-        let request = GroupRequest(
-            .changes, collection: source.id, epoch: source.epoch, readVersion: version, body: body)
-        return Question(group, request, source)
+    private func question(
+        _ share: CopyShare, to version: Version?, of chunk: ChunkReference, resume: Binary?
+    ) -> Question {
+        let body = CopyBody(reading: share, since: reached, resume: resume)
+        var question = Question(.changes, to: chunk, of: source, body: body.document)
+        question.request.readVersion = version
+        return question
     }
 
     /// What the copy's groups are sent of a page.
     private func writes(of page: [Document], _ share: CopyShare, _ stamp: SessionStamp) -> [Question] {
         guard share == .documents else {
             // A key does not say whose document it is, and any group may be asked for what a session did.
-            let body: Document = ["share": .text(share.rawValue), "background": .bool(makesWay)]
-            return copy.groups.map { group in
-                Question(
-                    group,
-                    GroupRequest(
-                        .adopt, collection: copy.id, epoch: copy.epoch, session: share == .keys ? stamp : nil,
-                        body: body, documents: page), copy)
+            let body = CopyBody(adopting: share, makesWay: makesWay).document
+            return copy.owners.map {
+                Question(.adopt, to: $0, of: copy, body: body, documents: page).numbered(share == .keys ? stamp : nil)
             }
         }
-        var shares: [GroupID: [Document]] = [:]
-        for document in page {
-            shares[Targeting.group(of: document["_id"] ?? .null, in: copy), default: []].append(document)
-        }
-        return shares.sorted { $0.key < $1.key }.map { group, documents in
-            let request = GroupRequest(
-                .insert, collection: copy.id, epoch: copy.epoch, session: stamp,
-                body: ["bypassDocumentValidation": true, "background": .bool(makesWay)], documents: documents)
-            return Question(group, request, copy)
+        let shares = Dictionary(grouping: page) { Targeting.owner(of: $0["_id"] ?? .null, in: copy) }
+        let body = WriteBody(bypassesValidation: true, makesWay: makesWay).document
+        return shares.sorted { $0.key < $1.key }.map { chunk, documents in
+            Question(.insert, to: chunk, of: copy, body: body, documents: documents).numbered(stamp)
         }
     }
 
     private func reply(_ result: GroupResult) throws(QueryError) -> GroupReply {
-        do throws(CommandFailure) {
-            return try result.reply()
-        } catch {
-            guard case .error(let error) = error else { throw Router.changedWhileCopied(source) }
-            throw error
-        }
+        do throws(QueryError) { return try result.reply() } catch { throw ending(error) }
     }
+
+    /// A copy does not go on with another descriptor: it ends.
+    private func ending(_ error: QueryError) -> QueryError { error.isStale ? Router.changedWhileCopied(source) : error }
 
     // MARK: - Versions
-
-    private func agreedVersions() async throws(QueryError) -> [Version] {
-        do throws(CommandFailure) {
-            return try await router.promisedVersions(of: groups, context)
-        } catch {
-            throw error.queryError
-        }
-    }
 
     /// Keeps these versions readable in all groups, and no others any more.
     private func keep(_ versions: [Version]) async throws(QueryError) {
         var new: [(version: Version, cursors: [CursorStream])] = []
-        do throws(CommandFailure) {
+        var nothing = FindBody()
+        nothing.batchSize = 0
+        let read = GroupRead(.find, on: Targets(owners), of: source) { nothing.document }
+        do throws(QueryError) {
             for version in versions {
-                let cursors = try await router.openStreams(
-                    .find, body: ["batchSize": 0], on: Targets(groups), of: source, at: groups.map { _ in version },
-                    context
-                ).streams
-                new.append((version, cursors))
+                new.append((version, try await router.open(read, context.reading(at: version)).streams))
             }
         } catch {
             for (_, cursors) in new { for cursor in cursors { router.close(cursor) } }
-            guard case .error(let error) = error else { throw Router.changedWhileCopied(source) }
-            throw error
+            throw ending(error)
         }
         for (_, cursors) in kept { for cursor in cursors { router.close(cursor) } }
         kept = new

@@ -130,91 +130,53 @@ extension Router {
                 id: cursors.newID(random: random), namespace: (name ?? namespace).description, router: self,
                 streams: [], executor: MergeExecution(pipeline), database: namespace.database)
         }
-        var retries = StaleRetries()
-        var isFresh = false
-        while let descriptor = try await collection(namespace, fresh: isFresh, context) {
+        let cursor = try await withOwners(of: namespace, context) { (descriptor, isRepeated) async throws(QueryError) in
             let collation = try descriptor.collation(asGiven: arguments.collation)
             if collation != given { pipeline = try parse(arguments, arguments.stages, collation) }
             let filter = try pipeline.leading().filter.source
             let split = try pipeline.split(over: descriptor)
             // All are sent the same pipeline, whatever `_id`s it lists.
-            let targets = Targets(
-                try await targets(for: filter, in: descriptor, collation, context).groups)
+            let targets = Targets(try await targets(for: filter, in: descriptor, collation, context).chunks)
             let groups = targets.groups
-            let joined = isFresh ? nil : joinedCollections(of: pipeline, in: groups, namespace.database)
-            if !isFresh, groups.count > 1 {
-                do throws(CommandFailure) {
-                    if let cursor = try await openJointly(
-                        pipeline, arguments, on: groups, of: descriptor, named: name ?? namespace, namespace,
-                        context)
-                    {
-                        return cursor
-                    }
-                } catch { throw error.queryError }
-            }
+            // What the router remembers of the joined collections may be what a group has refused.
+            let joined = isRepeated ? nil : joinedCollections(of: pipeline, in: groups, namespace.database)
             let isWhole = groups.count == 1 && (!pipeline.needsForeignDocuments || joined != nil)
-            var body = arguments.groupBody(isWhole ? arguments.stages : split.shard, isWhole: isWhole)
-            if let joined { body.append("joined", .array(joined)) }
-            do throws(CommandFailure) {
-                let streams = try await openStreams(
-                    .aggregate, body: body, on: targets, of: descriptor, context)
-                return try merge(
-                    streams, split, arguments, collation, descriptor, isWhole: isWhole, name ?? namespace)
-            } catch {
-                guard case .stale = error else { throw error.queryError }
-                try await retries.next(self, context)
-                isFresh = true
+            var read = GroupRead(.aggregate, on: targets, of: descriptor) {
+                arguments.groupBody(isWhole ? arguments.stages : split.shard, isWhole: isWhole, joining: joined ?? [])
             }
+            if !isRepeated, groups.count > 1 {
+                read.jointRequest = jointRequest(pipeline, arguments, on: groups, of: descriptor)
+            }
+            let (streams, isJoint) = try await open(read, context)
+            return try merge(
+                streams, split, arguments, collation, descriptor, isWhole: isWhole || isJoint, name ?? namespace)
         }
+        if let cursor { return cursor }
         // No collection, no documents; what the pipeline makes of none is for the pipeline to say.
         return try RouterCursor(
             id: cursors.newID(random: random), namespace: (name ?? namespace).description, router: self, streams: [],
             executor: MergeExecution(pipeline), database: namespace.database)
     }
 
-    /// Has the whole pipeline run on a node that has replicas of all groups; nil when they have to be asked one by one.
-    private func openJointly(
-        _ pipeline: Pipeline, _ arguments: AggregateArguments, on groups: [GroupID],
-        of descriptor: CollectionDescriptor, named name: Namespace, _ namespace: Namespace, _ context: CommandContext
-    ) async throws(CommandFailure) -> RouterCursor? {
-        var joined: [CollectionDescriptor] = []
-        if pipeline.needsForeignDocuments {
-            guard let known = joinedDescriptors(of: pipeline, namespace.database) else { return nil }
-            joined = known
-        }
-        var body = arguments.groupBody(arguments.stages, isWhole: true).removing("batchSize")
-        if !joined.isEmpty { body.append("joined", .array(Self.joinedCollections(joined))) }
-        let all = Set(groups).union(joined.flatMap(\.groups)).sorted()
-        guard let stream = try await readJointly(.aggregate, body, on: all, of: descriptor, context) else {
-            return nil
-        }
-        do throws(QueryError) {
-            return try RouterCursor(
-                id: cursors.newID(random: random), namespace: name.description, router: self, streams: [stream])
-        } catch {
-            throw .error(error)
-        }
+    /// What a node with replicas of all groups is asked to run the whole pipeline; nil when it cannot.
+    private func jointRequest(
+        _ pipeline: Pipeline, _ arguments: AggregateArguments, on groups: [GroupID], of descriptor: CollectionDescriptor
+    ) -> GroupRequest? {
+        guard let joined = pipeline.needsForeignDocuments ? joinedDescriptors(of: pipeline, descriptor.database) : []
+        else { return nil }
+        let body = arguments.groupBody(arguments.stages, isWhole: true, joining: joined)
+        return jointRequest(.aggregate, body, on: Set(groups).union(joined.flatMap(\.groups)).sorted(), of: descriptor)
     }
 
     /// The collections that a pipeline joins with, as its group is told of them, when that one group has all of them whole and can do
     /// without the router: nothing has to travel then.
     ///
     /// - Returns: nil when it cannot, and when it needs none.
-    func joinedCollections(of pipeline: Pipeline, in groups: [GroupID], _ database: String) -> BSONArray? {
+    func joinedCollections(of pipeline: Pipeline, in groups: [GroupID], _ database: String) -> [CollectionDescriptor]? {
         guard groups.count == 1, pipeline.needsForeignDocuments,
             let joined = joinedDescriptors(of: pipeline, database), joined.allSatisfy({ $0.groups == groups })
         else { return nil }
-        return Self.joinedCollections(joined)
-    }
-
-    static func joinedCollections(_ descriptors: [CollectionDescriptor]) -> BSONArray {
-        BSONArray(
-            descriptors.map { descriptor in
-                [
-                    "name": .string(BSONString(descriptor.name)), "id": .int64(Int64(descriptor.id.rawValue)),
-                    "epoch": .int64(Int64(descriptor.epoch)),
-                ]
-            })
+        return joined
     }
 
     /// The collections that a pipeline joins with, as this router knows them; nil when one is not known, or is no collection, or when the
@@ -240,23 +202,19 @@ extension Router {
     private func merge(
         _ streams: [CursorStream], _ split: Pipeline.Split, _ arguments: AggregateArguments,
         _ collation: Collation?, _ descriptor: CollectionDescriptor, isWhole: Bool, _ namespace: Namespace
-    ) throws(CommandFailure) -> RouterCursor {
+    ) throws(QueryError) -> RouterCursor {
         let id = cursors.newID(random: random)
-        do throws(QueryError) {
-            if isWhole {
-                return try RouterCursor(id: id, namespace: namespace.description, router: self, streams: streams)
-            }
-            let rest = split.sorted?.merge ?? split.merge
-            let executor =
-                rest.isEmpty
-                ? nil : MergeExecution(try parse(arguments, rest, collation, isMerge: true))
-            let order = streams.count > 1 ? try split.order(in: descriptor) : split.sorted?.by
-            return try RouterCursor(
-                id: id, namespace: namespace.description, router: self, streams: streams, order: order,
-                executor: executor, database: namespace.database)
-        } catch {
-            throw .error(error)
+        if isWhole {
+            return try RouterCursor(id: id, namespace: namespace.description, router: self, streams: streams)
         }
+        let rest = split.sorted?.merge ?? split.merge
+        let executor =
+            rest.isEmpty
+            ? nil : MergeExecution(try parse(arguments, rest, collation, isMerge: true))
+        let order = streams.count > 1 ? try split.order(in: descriptor) : split.sorted?.by
+        return try RouterCursor(
+            id: id, namespace: namespace.description, router: self, streams: streams, order: order,
+            executor: executor, database: namespace.database)
     }
 
     /// A cursor over what a stage needs of another collection.
@@ -330,17 +288,15 @@ struct AggregateArguments {
     var isAnswer = true
 
     /// What a group is asked.
-    func groupBody(_ stages: [Document], isWhole: Bool) -> Document {
-        var builder = DocumentBuilder()
-        builder.append("pipeline", .array(BSONArray(stages.map { .document($0) })))
+    func groupBody(_ stages: [Document], isWhole: Bool, joining joined: [CollectionDescriptor]) -> Document {
         // Documents on their way into a merge are not what the client counts.
         let size = isWhole ? batchSize ?? 101 : 1000
-        builder.append("batchSize", .int32(Int32(clamping: min(size, 10_000))))
-        if let hint { builder.append("hint", hint) }
-        if let variables { builder.append("let", .document(variables)) }
-        if let collation { builder.append("collation", .document(collation)) }
-        if !allowsDiskUse { builder.append("allowDiskUse", false) }
-        if isWhole, isAnswer { builder.append("isAnswer", true) }
-        return builder.finish()
+        var body = ReadBody(
+            AggregateBody(
+                stages: stages, batchSize: min(size, 10_000), hint: hint, variables: variables, collation: collation,
+                allowsDiskUse: allowsDiskUse, isAnswer: isWhole && isAnswer
+            ).document)
+        body.join(joined)
+        return body.document
     }
 }

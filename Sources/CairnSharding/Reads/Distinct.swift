@@ -11,23 +11,20 @@ extension Router {
         if let view = try await view(namespace, command.context) {
             return try await distinct(key, command, over: view)
         }
-        let filter = try command.body.nested("query") ?? Document()
-        var body: Document = ["key": .string(BSONString(key)), "query": .document(filter)]
-        if let hint = command.body["hint"] { body.set("hint", hint) }
-        let given = try command.body.givenCollation()
-        if let given { body.set("collation", .document(given)) }
-        let (replies, collation) = try await askOwners(
-            namespace, filter: filter, given, operation: .distinct, body: body, command.context)
+        var body = FindBody(filter: try command.body.nested("query") ?? Document())
+        body.distinctKey = key
+        body.hint = command.body["hint"]
+        body.collation = try command.body.givenCollation()
+        let (replies, collation) = try await askOwners(namespace, .distinct, body, command.context)
         let bytesMax = options.replyBytesMax
         guard replies.reduce(0, { $0 + $1.body.byteCount }) <= 4 * bytesMax else { throw Router.distinctTooBig }
         return try await hereOrApart(command.context) { () throws(QueryError) in
             // By what is compared: under a collation the first of several equal values is shown.
             var seen: [Value: Value] = [:]
             for reply in replies {
-                guard let values = try reply.body.list("values") else { continue }
                 // Values are hashed more than once, which takes longer than to copy them.
                 try WorkMeter.count(bytes: 8 * reply.body.byteCount)
-                for value in values {
+                for value in DistinctReply(reply.body).values {
                     try WorkMeter.count(8)
                     let key = collation?.folded(value) ?? value
                     if seen[key] == nil { seen[key] = value }

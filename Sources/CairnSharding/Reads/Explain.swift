@@ -72,32 +72,22 @@ extension Router {
         _ namespace: Namespace, filter: Document, _ question: ExplainQuestion, _ context: CommandContext
     ) async throws(QueryError) -> (plans: [(group: GroupID, plan: Document)], split: Pipeline.Split?) {
         let given = try question.arguments.givenCollation()
-        var retries = StaleRetries()
-        var isFresh = false
-        while let descriptor = try await collection(namespace, fresh: isFresh, context) {
-            let groups = try await targets(
-                for: filter, in: descriptor, try descriptor.collation(asGiven: given), context
-            ).groups
+        let explained = try await withOwners(of: namespace, context) {
+            (descriptor, isRepeated) async throws(QueryError) in
+            let collation = try descriptor.collation(asGiven: given)
+            let targets = Targets(try await targets(for: filter, in: descriptor, collation, context).chunks)
+            let groups = targets.groups
             let joined =
-                isFresh ? nil : question.pipeline.flatMap { joinedCollections(of: $0, in: groups, namespace.database) }
+                isRepeated
+                ? nil : question.pipeline.flatMap { joinedCollections(of: $0, in: groups, namespace.database) }
             let split = joined == nil ? try question.split(for: groups.count, of: descriptor) : nil
-            var body = try question.body(for: groups.count, split)
-            if let joined { body.append("joined", .array(joined)) }
-            let questions = groups.map { group in
-                Question(
-                    group,
-                    GroupRequest(.explain, collection: descriptor.id, epoch: descriptor.epoch, body: body), descriptor)
-            }
-            do throws(CommandFailure) {
-                let replies = try await caller.ask(questions, context).replies()
-                return (zip(groups, replies).map { ($0, $1.body) }, split)
-            } catch {
-                guard case .stale = error else { throw error.queryError }
-                try await retries.next(self, context)
-                isFresh = true
-            }
+            var body = ReadBody(try question.body(for: groups.count, split))
+            body.join(joined ?? [])
+            let replies = try await caller.ask(targets.questions(.explain, body.document, of: descriptor), context)
+                .replies()
+            return (zip(groups, replies).map { (group: $0, plan: $1.body) }, split)
         }
-        return ([], nil)
+        return explained ?? ([], nil)
     }
 
     /// What the groups of a pipeline do, each under its name, and what becomes of that where they are put together.
@@ -188,8 +178,6 @@ private struct ExplainQuestion {
             if needed > skip, !overflow { arguments.set("limit", .int64(needed)) }
             arguments = arguments.removing("skip")
         }
-        return [
-            "command": .document(Document([(name, .document(arguments))])), "verbosity": .string(BSONString(verbosity)),
-        ]
+        return ExplainBody(command: name, arguments: arguments, verbosity: verbosity).document
     }
 }

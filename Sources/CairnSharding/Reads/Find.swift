@@ -17,142 +17,72 @@ extension Router {
         if let view = try await view(namespace, context) {
             return try await find(query, over: view, context)
         }
-        var retries = StaleRetries()
-        var isFresh = false
-        while let descriptor = try await collection(namespace, fresh: isFresh, context) {
-            if !isFresh, query.isAhead(of: descriptor) {
-                isFresh = true
-                continue
-            }
-            if query.isTailable {
-                let cursor = try openTail(query, of: descriptor, namespace)
-                return try await firstReply(
-                    cursor, batchSize: firstBatchSize(query.batchSize), isSingleBatch: false, context)
-            }
-            let bounded = try query.bounded(in: descriptor)
-            let collation = try descriptor.collation(asGiven: query.collation)
-            let targets = try await targets(for: query.filter, in: descriptor, collation, context)
-            do throws(CommandFailure) {
-                let cursor = try await openFind(
-                    bounded, collation, on: targets, of: descriptor, namespace, context)
-                return try await replyOrFail(cursor, query, context)
-            } catch {
-                guard case .stale = error else { throw error.queryError }
-                try await retries.next(self, context)
-                isFresh = true
-            }
+        let cursor = try await withOwners(of: namespace, context) { (descriptor, isRepeated) async throws(QueryError) in
+            if !isRepeated, query.isAhead(of: descriptor) { throw .stale }
+            if query.isTailable { return try openTail(query, of: descriptor, namespace) }
+            let cursor = try await open(query, in: descriptor, namespace, context)
+            cursor.leftByLimit = query.documentsMax
+            return cursor
         }
-        try query.check()
-        return Router.cursorReply(id: 0, namespace: namespace.description, batch: [], isFirst: true)
+        guard let cursor else {
+            try query.check()
+            return Router.cursorReply(id: 0, namespace: namespace.description, batch: [], isFirst: true)
+        }
+        return try await firstReply(
+            cursor, batchSize: firstBatchSize(query.batchSize), isSingleBatch: query.isSingleBatch, context)
     }
 
     /// A cursor over what a query finds; nil when there is no such collection.
     func openCursor(
         _ query: FindArguments, over namespace: Namespace, _ context: CommandContext
     ) async throws(QueryError) -> RouterCursor? {
-        var retries = StaleRetries()
-        var isFresh = false
-        while let descriptor = try await collection(namespace, fresh: isFresh, context) {
-            if !isFresh, query.isAhead(of: descriptor) {
-                isFresh = true
-                continue
-            }
-            let collation = try descriptor.collation(asGiven: query.collation)
-            do throws(CommandFailure) {
-                return try await openFind(
-                    try query.boundedOrFail(in: descriptor), collation, on: Targets(descriptor.groups), of: descriptor,
-                    namespace,
-                    context)
-            } catch {
-                guard case .stale = error else { throw error.queryError }
-                try await retries.next(self, context)
-                isFresh = true
-            }
-        }
-        return nil
-    }
-
-    private func replyOrFail(
-        _ cursor: RouterCursor, _ query: FindArguments, _ context: CommandContext
-    ) async throws(CommandFailure) -> Document {
-        cursor.leftByLimit = query.documentsMax
-        do throws(QueryError) {
-            return try await firstReply(
-                cursor, batchSize: firstBatchSize(query.batchSize), isSingleBatch: query.isSingleBatch,
-                context)
-        } catch {
-            throw .error(error)
+        try await withOwners(of: namespace, context) { (descriptor, isRepeated) async throws(QueryError) in
+            if !isRepeated, query.isAhead(of: descriptor) { throw .stale }
+            return try await open(query, in: descriptor, namespace, context)
         }
     }
 
-    private func openFind(
-        _ query: FindArguments, _ collation: Collation?, on targets: Targets, of descriptor: CollectionDescriptor,
-        _ namespace: Namespace, _ context: CommandContext
-    ) async throws(CommandFailure) -> RouterCursor {
-        let isMerged = targets.groups.count > 1
-        var given = query
-        given.batchSize = nil
-        given.isSingleBatch = false
-        var query = query
+    private func open(
+        _ asked: FindArguments, in descriptor: CollectionDescriptor, _ namespace: Namespace, _ context: CommandContext
+    ) async throws(QueryError) -> RouterCursor {
+        let given = try asked.bounded(in: descriptor)
+        let collation = try descriptor.collation(asGiven: given.collation)
+        let targets = try await targets(for: given.filter, in: descriptor, collation, context)
+        let isMerged = targets.chunks.count > 1
+        var query = given
         var order: SortSpecification?
         var shape: FindShape?
         var isSorted = false
-        do throws(QueryError) {
-            if isMerged, let given = try query.sortSpecification(collation) {
-                order = given.breakingTies(as: descriptor.indexes.map(\.key))
-                shape = try FindShape(query)
-                isSorted = true
-            } else if isMerged, let natural = try query.inNaturalOrder(of: descriptor) {
-                (query, order, shape) = natural
-            }
-        } catch {
-            throw .error(error)
-        }
-        // Where documents come group by group, or by the fields of an index that is named, they would come in another order.
-        if order != nil, isSorted || given.hint == nil, given.collectionOnlyOption == nil {
-            let whole = given.groupBody(isMerged: false, withoutProjection: false)
-            if let stream = try await readJointly(.find, whole, on: targets.groups, of: descriptor, context) {
-                return try merge([stream], given, nil, nil, namespace)
-            }
+        if isMerged, let sort = try query.sortSpecification(collation) {
+            order = sort.breakingTies(as: descriptor.indexes.map(\.key))
+            shape = try FindShape(query)
+            isSorted = true
+        } else if isMerged, let natural = try query.inNaturalOrder(of: descriptor) {
+            (query, order, shape) = natural
         }
         // No copy of a long list is sent along with its parts.
         if targets.haveOwnFilters { query.filter = Document() }
-        if isSorted, let order, let share = query.share(of: targets.groups.count) {
-            let body = query.groupBody(isMerged: true, withoutProjection: true, share: share)
-            var streams = try await openStreams(.find, body: body, on: targets, of: descriptor, context)
-            do throws(QueryError) {
-                var turnBegan = clock.nanoseconds
-                for index in streams.indices {
-                    try streams[index].makeKeys(order)
-                    try await makeWay(since: &turnBegan)
-                }
-            } catch {
-                throw .error(error)
-            }
-            if streams.suffice(for: query.skip + query.limit, share: Int(share)) {
-                return try merge(streams, query, order, shape, namespace)
-            }
-            for stream in streams where !stream.isExhausted { close(stream) }
+        var read = GroupRead(.find, on: targets, of: descriptor) { [query, isSorted] in
+            query.groupBody(isMerged: isMerged, withoutProjection: isSorted)
         }
-        let body = query.groupBody(isMerged: isMerged, withoutProjection: isSorted)
-        let streams = try await openStreams(
-            .find, body: body, on: targets, of: descriptor, context)
-        return try merge(streams, query, order, shape, namespace)
-    }
-
-    private func merge(
-        _ streams: [CursorStream], _ query: FindArguments, _ order: SortSpecification?, _ shape: FindShape?,
-        _ namespace: Namespace
-    ) throws(CommandFailure) -> RouterCursor {
-        let isMerged = streams.count > 1
-        do throws(QueryError) {
-            return try RouterCursor(
-                id: cursors.newID(random: random), namespace: namespace.description, router: self, streams: streams,
-                order: order, shape: shape, skip: isMerged ? query.skip : 0,
-                limit: isMerged && query.limit > 0 ? query.limit : nil)
-        } catch {
-            throw .error(error)
+        // Documents that come group by group, or by the fields of an index that is named, would come in another order.
+        if order != nil, isSorted || given.hint == nil, given.collectionOnlyOption == nil {
+            read.jointRequest = jointRequest(.find, given.wholeBody, on: targets.groups, of: descriptor)
         }
+        if isSorted, let order, let count = query.share(of: targets.chunks.count) {
+            read.share = GroupRead.Share(
+                body: { [query] in query.groupBody(isMerged: true, withoutProjection: true, share: count) },
+                count: count,
+                needed: query.skip + query.limit, order: order)
+        }
+        let (streams, isJoint) = try await open(read, context)
+        let id = cursors.newID(random: random)
+        guard isMerged, !isJoint else {
+            return try RouterCursor(id: id, namespace: namespace.description, router: self, streams: streams)
+        }
+        return try RouterCursor(
+            id: id, namespace: namespace.description, router: self, streams: streams, order: order, shape: shape,
+            skip: query.skip, limit: query.limit > 0 ? query.limit : nil)
     }
 }
 
@@ -243,37 +173,34 @@ struct FindArguments {
     ///
     /// - Parameter share: how many documents are asked for, all at once; nil for what the query says.
     func groupBody(isMerged: Bool, withoutProjection: Bool, share: Int64? = nil) -> Document {
-        var builder = DocumentBuilder()
-        builder.append("filter", .document(filter))
-        if let projection, !withoutProjection { builder.append("projection", .document(projection)) }
-        if let sort { builder.append("sort", .document(sort)) }
+        var body = FindBody(filter: filter, projection: withoutProjection ? nil : projection)
+        body.sort = sort
         if let share {
-            builder.append("limit", .int64(share))
-            builder.append("batchSize", .int64(share))
+            (body.limit, body.batchSize) = (Int(share), Int(share))
         } else if isMerged {
             let (needed, overflow) = skip.addingReportingOverflow(limit)
-            if limit > 0, !overflow { builder.append("limit", .int64(needed)) }
+            if limit > 0, !overflow { body.limit = Int(needed) }
         } else {
-            if skip > 0 { builder.append("skip", .int64(skip)) }
-            if limit > 0 { builder.append("limit", .int64(limit)) }
+            (body.skip, body.limit) = (Int(skip), Int(limit))
         }
         // A merge needs something of everyone at once, also when the client wants an empty first batch.
         if let batchSize, share == nil, !(isMerged && batchSize == 0) {
             let wanted = isMerged ? batchSize.addingReportingOverflow(skip).partialValue : batchSize
-            builder.append("batchSize", .int32(Int32(clamping: min(max(wanted, 0), 10_000))))
+            body.batchSize = Int(min(max(wanted, 0), 10_000))
         }
-        if isSingleBatch, !isMerged { builder.append("singleBatch", .bool(true)) }
-        if let hint { builder.append("hint", hint) }
-        if let minimum { builder.append("min", .document(minimum)) }
-        if let maximum { builder.append("max", .document(maximum)) }
-        if returnsKey {
-            builder.append("returnKey", .bool(true))
-            if withoutProjection { builder.append("keepDocuments", .bool(true)) }
-        }
-        if showsRecordID { builder.append("showRecordId", .bool(true)) }
-        if let allowsDiskUse { builder.append("allowDiskUse", .bool(allowsDiskUse)) }
-        if let variables { builder.append("let", .document(variables)) }
-        if let collation { builder.append("collation", .document(collation)) }
-        return builder.finish()
+        body.isSingleBatch = isSingleBatch && !isMerged
+        (body.hint, body.minimum, body.maximum) = (hint, minimum, maximum)
+        (body.returnsKey, body.keepsDocuments) = (returnsKey, returnsKey && withoutProjection)
+        (body.showsRecordID, body.allowsDiskUse) = (showsRecordID, allowsDiskUse)
+        (body.variables, body.collation) = (variables, collation)
+        return body.document
+    }
+
+    /// What one node is asked for the whole result.
+    var wholeBody: Document {
+        var whole = self
+        whole.batchSize = nil
+        whole.isSingleBatch = false
+        return whole.groupBody(isMerged: false, withoutProjection: false)
     }
 }

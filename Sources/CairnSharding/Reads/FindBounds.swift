@@ -57,9 +57,6 @@ extension FindArguments {
         return descriptor.index(named: name.string) == nil
     }
 
-    func boundedOrFail(in descriptor: CollectionDescriptor) throws(CommandFailure) -> FindArguments {
-        do throws(QueryError) { return try bounded(in: descriptor) } catch { throw .error(error) }
-    }
 }
 
 /// What the router makes of a document that it merged by fields which the client may not want.

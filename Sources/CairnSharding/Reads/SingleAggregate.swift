@@ -11,15 +11,14 @@ extension Router {
         guard command.sequences.isEmpty, command.body.byteCount <= options.argumentBytesAtOnce,
             let plain = PlainPipeline(command.body),
             let (namespace, descriptor) = collection(plain.collection, ofSimple: command),
-            descriptor.chunks.count == 1,
+            let owner = descriptor.soleOwner,
             let joined = joinedDescriptors(plain.joined, command.database),
             joined.allSatisfy({ $0.groups == descriptor.groups })
         else { return false }
         let arguments = AggregateArguments(stages: plain.stages, batchSize: plain.batchSize)
-        var body = arguments.groupBody(plain.stages, isWhole: true)
-        if !joined.isEmpty { body.append("joined", .array(Self.joinedCollections(joined))) }
-        let request = GroupRequest(.aggregate, collection: descriptor.id, epoch: descriptor.epoch, body: body)
-        startRead(command, request, of: descriptor.chunks[0].group, descriptor, namespace, cancellation, completion)
+        let body = arguments.groupBody(plain.stages, isWhole: true, joining: joined)
+        startRead(
+            command, Question(.aggregate, to: owner, of: descriptor, body: body), namespace, cancellation, completion)
         return true
     }
 }

@@ -60,19 +60,20 @@ extension Router {
         for index in descriptor.clientIndexes { specifications[index.name] = Router.specification(of: index) }
         var documents: [Document] = []
         let followers = await usesByFollowers(of: descriptor, context)
-        for (shard, host, body) in try await statistics(of: descriptor, ["usage": true], context) {
-            for use in try body.list("indexes")?.documents(of: "indexes") ?? [] {
-                guard let name = try use.string("name"), let specification = specifications[name] else { continue }
+        for (shard, host, body) in try await statistics(of: descriptor, about: .indexUses, context) {
+            for use in IndexUsesReply(body).uses {
+                let name = use.name
+                guard let specification = specifications[name] else { continue }
                 var document: Document = [
                     "name": .string(BSONString(name)), "key": specification["key"] ?? .null,
                     "host": host,
                     "accesses": [
-                        "ops": .int64((use["ops"]?.int64Exactly ?? 0) + (followers[UseKey(shard, name)] ?? 0)),
-                        "since": use["since"] ?? .null,
+                        "ops": .int64(use.count + (followers[UseKey(shard, name)] ?? 0)),
+                        "since": .date(milliseconds: use.sinceMilliseconds),
                     ],
                     "shard": shard, "spec": .document(specification),
                 ]
-                if use.flag("ready") == false { document.append("building", true) }
+                if !use.isReady { document.append("building", true) }
                 documents.append(document)
             }
         }
@@ -84,11 +85,8 @@ extension Router {
         Int64]
     {
         var uses: [UseKey: Int64] = [:]
-        for (shard, _, body) in await statisticsOfFollowers(of: descriptor, ["usage": true], context) {
-            for use in body["indexes"]?.asArray ?? [] {
-                guard let use = use.asDocument, let name = use["name"]?.stringValue else { continue }
-                uses[UseKey(shard, name), default: 0] += use["ops"]?.int64Exactly ?? 0
-            }
+        for (shard, _, body) in await statisticsOfFollowers(of: descriptor, about: .indexUses, context) {
+            for use in IndexUsesReply(body).uses { uses[UseKey(shard, use.name), default: 0] += use.count }
         }
         return uses
     }
@@ -96,15 +94,15 @@ extension Router {
     /// What replicas say that do not lead, but take part in reads of several groups (``JointReader``). One that does not answer soon is
     /// left out.
     func statisticsOfFollowers(
-        of descriptor: CollectionDescriptor, _ body: Document, _ context: CommandContext
+        of descriptor: CollectionDescriptor, about subject: StatisticsBody.Subject, _ context: CommandContext
     ) async -> [(shard: Value, host: Value, body: Document)] {
         var questions: [Question] = []
-        let request = GroupRequest(
-            .statistics, collection: descriptor.id, epoch: descriptor.epoch, body: body.appending("ofReplica", true))
-        for group in descriptor.groups {
-            let leader = caller.leader(of: group)
-            for node in layout.group(group)?.voters ?? [] where node != leader {
-                questions.append(Question(group, request, at: node))
+        let body = StatisticsBody(about: subject, ofReplica: true).document
+        for owner in descriptor.owners {
+            let request = GroupRequest(.statistics, collection: owner.id, epoch: descriptor.epoch, body: body)
+            let leader = caller.leader(of: owner.group)
+            for node in layout.group(owner.group)?.voters ?? [] where node != leader {
+                questions.append(Question(owner.group, request, at: node))
             }
         }
         let patience = context.ending(by: clock.nanoseconds + 1_000_000_000)
@@ -118,21 +116,13 @@ extension Router {
 
     /// What each group of a collection says of it, with the names of the group and of the node that answered.
     func statistics(
-        of descriptor: CollectionDescriptor, _ body: Document, _ context: CommandContext
+        of descriptor: CollectionDescriptor, about subject: StatisticsBody.Subject, _ context: CommandContext
     ) async throws(QueryError) -> [(shard: Value, host: Value, body: Document)] {
-        let questions = descriptor.groups.map { group in
-            Question(
-                group,
-                GroupRequest(.statistics, collection: descriptor.id, epoch: descriptor.epoch, body: body), descriptor)
-        }
+        let body = StatisticsBody(about: subject).document
+        let questions = descriptor.owners.map { Question(.statistics, to: $0, of: descriptor, body: body) }
         let answers = await caller.askNoting(questions, context)
-        let replies: [GroupReply]
-        do throws(CommandFailure) { replies = try answers.map(\.result).replies() } catch { throw error.queryError }
-        return descriptor.groups.indices.map { place in
-            return (
-                Self.shard(descriptor.groups[place]), host(answers[place].node), replies[place].body
-            )
-        }
+        let replies = try answers.map(\.result).replies()
+        return questions.indices.map { (Self.shard(questions[$0].group), host(answers[$0].node), replies[$0].body) }
     }
 
     /// How reports name a node.

@@ -10,9 +10,8 @@ extension Router {
         let namespace = try namespace(of: command)
         let context = command.context
         if let descriptor = try await collection(namespace, fresh: true, context) {
-            let wish: Document = ["plans": "forget"]
-            _ = try await statistics(of: descriptor, wish, context)
-            _ = await statisticsOfFollowers(of: descriptor, wish, context)
+            _ = try await statistics(of: descriptor, about: .forgetPlans, context)
+            _ = await statisticsOfFollowers(of: descriptor, about: .forgetPlans, context)
         }
         return ["ok": 1.0]
     }
@@ -26,13 +25,12 @@ extension Router {
     /// `$planCacheStats`: for each replica that has any the shapes that it remembers.
     func rememberedPlans(of namespace: Namespace, _ context: CommandContext) async throws(QueryError) -> [Document] {
         guard let descriptor = try await collection(namespace, fresh: true, context) else { return [] }
-        let wish: Document = ["plans": "list"]
         let answers =
-            try await statistics(of: descriptor, wish, context)
-            + statisticsOfFollowers(of: descriptor, wish, context)
+            try await statistics(of: descriptor, about: .plans, context)
+            + statisticsOfFollowers(of: descriptor, about: .plans, context)
         var documents: [Document] = []
         for (shard, host, body) in answers {
-            for plan in try body.list("plans")?.documents(of: "plans") ?? [] {
+            for plan in PlansReply(body).plans {
                 documents.append(plan.appending("host", host).appending("shard", shard))
             }
         }

@@ -51,7 +51,7 @@ extension Router {
         -> CollectionStatistics?
     {
         guard let (descriptor, parts) = try await counted(namespace, context) else { return nil }
-        return try Router.sum(of: parts, descriptor)
+        return Router.sum(of: parts, descriptor)
     }
 
     private typealias Part = (group: GroupID, reply: GroupReply)
@@ -59,29 +59,23 @@ extension Router {
     private func counted(
         _ namespace: Namespace, _ context: CommandContext
     ) async throws(QueryError) -> (CollectionDescriptor, [Part])? {
-        let (replies, _) = try await askOwners(
-            namespace, filter: Document(), nil, operation: .statistics, body: Document(), context)
-        // Afterwards: to ask the owners may have brought news of the collection.
-        guard let descriptor = try await collection(namespace, context) else { return nil }
+        guard let (descriptor, replies) = try await askAllOwners(namespace, .statistics, context) else { return nil }
         return (descriptor, zip(descriptor.groups, replies).map { ($0, $1) })
     }
 
     private static func sum(
         of parts: [Part], _ descriptor: CollectionDescriptor
-    ) throws(QueryError) -> CollectionStatistics {
+    ) -> CollectionStatistics {
         var statistics = CollectionStatistics(indexSizes: [(descriptor.idIndexName, 0)])
         statistics.capped = descriptor.cappedLimits
         for (group, reply) in parts {
-            let count = try reply.body.integer("count") ?? 0
-            let size = try reply.body.integer("size") ?? 0
-            statistics.count += count
-            statistics.size += size
-            statistics.storageSize += try reply.body.integer("storageSize") ?? 0
-            statistics.indexSize += try reply.body.integer("totalIndexSize") ?? 0
-            statistics.groups.append((group, count, size))
-            for index in try reply.body.list("indexes")?.documents(of: "indexes") ?? [] {
-                let name = try index.string("name") ?? "?"
-                let size = try index.integer("size") ?? 0
+            let part = SizesReply(reply.body)
+            statistics.count += part.count
+            statistics.size += part.size
+            statistics.storageSize += part.storageSize
+            statistics.groups.append((group, part.count, part.size))
+            for (name, size) in part.indexSizes {
+                statistics.indexSize += size
                 if let position = statistics.indexSizes.firstIndex(where: { $0.name == name }) {
                     statistics.indexSizes[position].size += size
                 } else {
@@ -111,7 +105,7 @@ extension Router {
     ) async throws(QueryError) -> [Document] {
         var found = [CollectionStatistics(indexSizes: [])]
         if let (descriptor, parts) = try await counted(namespace, context) {
-            found = try parts.map { (part) throws(QueryError) in try Router.sum(of: [part], descriptor) }
+            found = parts.map { Router.sum(of: [$0], descriptor) }
         } else if count {
             throw QueryError(.namespaceNotFound, "Collection [\(namespace)] not found.")
         }

@@ -20,10 +20,9 @@ extension Router {
         guard let descriptor = try await collection(namespace, fresh: true, command.context) else {
             throw QueryError(.namespaceNotFound, "Collection '\(namespace)' does not exist to validate.")
         }
-        let (replies, _) = try await askOwners(
-            namespace, filter: Document(), nil, operation: .validate, body: Document(), command.context)
+        let replies = try await askAllOwners(namespace, .validate, command.context)?.replies ?? []
         var found = ValidationSummary(idIndex: descriptor.idIndexName, indexes: descriptor.indexes.map(\.name))
-        for reply in replies { try found.add(reply.body) }
+        for reply in replies { found.add(ValidationReply(reply.body)) }
         return found.reply(for: namespace)
     }
 }
@@ -44,21 +43,19 @@ private struct ValidationSummary {
         self.indexes = indexes.map { ($0, 0, 0, 0) }
     }
 
-    mutating func add(_ part: Document) throws(QueryError) {
-        records += try part.integer("nrecords") ?? 0
-        invalid += try part.integer("invalid") ?? 0
-        if let part = try part.nested("order") {
-            order.missing += try part.integer("missing") ?? 0
-            order.extra += try part.integer("extra") ?? 0
-        }
-        guard case .array(let parts)? = part["indexes"] else { return }
-        for value in parts {
-            guard let part = value.asDocument, let name = part["name"]?.stringValue else { continue }
-            if !indexes.contains(where: { $0.name == name }) { indexes.append((name, 0, 0, 0)) }
-            let position = indexes.firstIndex { $0.name == name }!
-            indexes[position].entries += try part.integer("entries") ?? 0
-            indexes[position].missing += try part.integer("missing") ?? 0
-            indexes[position].extra += try part.integer("extra") ?? 0
+    mutating func add(_ part: ValidationReply) {
+        records += part.records
+        invalid += part.invalid
+        order.missing += part.order.missing
+        order.extra += part.order.extra
+        for index in part.indexes {
+            guard let position = indexes.firstIndex(where: { $0.name == index.name }) else {
+                indexes.append(index)
+                continue
+            }
+            indexes[position].entries += index.entries
+            indexes[position].missing += index.missing
+            indexes[position].extra += index.extra
         }
     }
 

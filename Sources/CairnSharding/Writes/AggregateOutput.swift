@@ -95,7 +95,7 @@ private struct OutputWriter {
             }
             let reply = try await router.update(
                 makeCommand("update", target, ("updates", statements)))
-            if let error = try router.firstWriteError(reply) {
+            if let error = WriteReply(reply).firstError {
                 guard error.code == .immutableField else { throw error }
                 throw QueryError(
                     error.code,
@@ -159,7 +159,7 @@ private struct OutputWriter {
 
     private func insert(_ documents: [Document], into target: Namespace) async throws(QueryError) {
         let reply = try await router.insert(makeCommand("insert", target, ("documents", documents)))
-        if let error = try router.firstWriteError(reply) { throw error }
+        if let error = WriteReply(reply).firstError { throw error }
     }
 
     private func makeCommand(

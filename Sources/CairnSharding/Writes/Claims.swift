@@ -13,37 +13,39 @@ struct Claim {
 extension Router {
     /// What the groups of a collection remember of a numbered write: each executed statement's result.
     func executed(
-        _ stamp: SessionStamp, statementIDs: [Int32], part: Int32 = 0, of descriptor: CollectionDescriptor,
+        _ stamp: SessionStamp, statementIDs: [Int32], part: Int32, of descriptor: CollectionDescriptor,
         _ context: CommandContext
-    ) async throws(QueryError) -> [Int32: Document] {
-        do throws(CommandFailure) {
-            let questions = executedQuestions(stamp, statementIDs, nil, descriptor, part: part)
-            return try Self.executed(in: try await caller.ask(questions, context).replies())
-        } catch {
-            throw error.queryError
+    ) async throws(QueryError) -> [Int32: ExecutedStatement] {
+        let questions = executedQuestions(stamp, statementIDs, nil, descriptor, part: part)
+        let statements = try await caller.ask(questions, context).replies().flatMap {
+            ExecutedReply($0.body).statements
         }
+        return Dictionary(statements.map { ($0.id, $0) }) { $1 }
     }
 
-    /// Claims a statement in all groups of its collection, unless one of them has carried it out: then that one's
+    /// Claims a statement in all chunks of its collection, unless one of them has carried it out: then that one's
     /// result comes back, and none other will.
     ///
-    /// - Throws: `stale` when another try has claimed the write: begin again, with the next number.
+    /// - Throws: ``QueryError/stale`` when another try has claimed the write: begin again, with the next number.
     func claim(
-        _ stamp: SessionStamp, statementID: Int32, part: Int32 = 0, of descriptor: CollectionDescriptor,
+        _ stamp: SessionStamp, statementID: Int32, part: Int32, of descriptor: CollectionDescriptor,
         _ context: CommandContext
-    ) async throws(CommandFailure) -> (claim: Claim, executed: (group: GroupID, result: Document)?) {
+    ) async throws(QueryError) -> (claim: Claim, executed: (chunk: ChunkReference, result: ExecutedStatement)?) {
         var claim = Claim(attempt: caller.nextAttempt())
         let questions = executedQuestions(stamp, [statementID], claim.attempt, descriptor, part: part)
-        let replies = try await caller.ask(questions, context).replies()
-        for (group, reply) in zip(descriptor.groups, replies) {
-            if let result = try Self.executed(in: [reply])[statementID] { return (claim, (group, result)) }
+        let replies = try await caller.ask(questions, context).replies().map { ExecutedReply($0.body) }
+        for (chunk, reply) in zip(descriptor.owners, replies) {
+            if let result = reply.statements.first(where: { $0.id == statementID }) { return (claim, (chunk, result)) }
         }
-        try checkClaims(in: replies)
+        if let higher = replies.compactMap(\.higherClaim).max() {
+            caller.outbid(higher)
+            throw .stale
+        }
         for (question, reply) in zip(questions, replies) {
             // Nodes of an older version name no term, and cannot be asked for one.
-            guard let term = reply.body["term"] else { continue }
+            guard let term = reply.term else { continue }
             var confirmation = question
-            confirmation.request.body.set("term", term)
+            confirmation.request.body = ExecutedBody(part: part, claimedIn: term).document
             // As the search beside it does.
             confirmation.endsWithCommand = true
             claim.confirmations.append(confirmation)
@@ -51,34 +53,14 @@ extension Router {
         return (claim, nil)
     }
 
-    private static func executed(in replies: [GroupReply]) throws(CommandFailure) -> [Int32: Document] {
-        var executed: [Int32: Document] = [:]
-        for reply in replies {
-            for (id, result) in try reply.body.executedStatements() { executed[id] = result }
-        }
-        return executed
-    }
-
-    /// - Throws: `stale` when a group knows a claim with a higher number.
-    private func checkClaims(in replies: [GroupReply]) throws(CommandFailure) {
-        guard let higher = replies.compactMap({ $0.body["claimed"]?.int64Exactly.map(UInt64.init(bitPattern:)) }).max()
-        else { return }
-        caller.outbid(higher)
-        throw .stale
-    }
-
-    /// - Returns: a question for each of the collection's groups, in their order.
+    /// - Returns: a question for each of the collection's owners, in their order.
     private func executedQuestions(
         _ stamp: SessionStamp, _ statementIDs: [Int32], _ attempt: UInt64?, _ descriptor: CollectionDescriptor,
         part: Int32
     ) -> [Question] {
-        let body: Document = part == 0 ? Document() : ["part": .int32(part)]
-        return descriptor.groups.map { group in
-            Question(
-                group,
-                GroupRequest(
-                    .checkExecuted, collection: descriptor.id, session: stamp, statementIDs: statementIDs,
-                    attempt: attempt, body: body))
+        descriptor.owners.map { chunk in
+            let request = GroupRequest(.checkExecuted, collection: chunk.id, body: ExecutedBody(part: part).document)
+            return Question(chunk.group, request).numbered(stamp, statementIDs, attempt: attempt)
         }
     }
 }

@@ -175,23 +175,13 @@ final class InsertWriter {
         }
     }
 
-    private func group(of index: Int) -> GroupID {
-        // Chunks cover every slot, an invariant of descriptors.
-        descriptor.group(owning: batch.slots[index])!
-    }
+    private func owner(of index: Int) -> ChunkReference { descriptor.owner(ofSlot: batch.slots[index]) }
 
     /// The only document of a batch, which is what most inserts are: there is nothing to be divided among groups.
     private func sendOne(ordered: Bool) async throws(QueryError) {
-        var retries = StaleRetries()
-        while true {
-            let result = await router.caller.ask(question(group(of: 0), [0], ordered: ordered), context)
-            do throws(CommandFailure) {
-                _ = try note(try result.reply(), [0])
-                return
-            } catch {
-                guard case .stale = error else { throw error.queryError }
-                try await refresh(&retries)
-            }
+        try await withOwners { () async throws(QueryError) in
+            let result = await router.caller.ask(question(owner(of: 0), [0], ordered: ordered), context)
+            _ = try note(result.reply(), [0])
         }
     }
 
@@ -227,9 +217,9 @@ final class InsertWriter {
     private func sendRunByRun(_ indexes: [Int]) async throws(QueryError) {
         var start = 0
         while start < indexes.count, errors.isEmpty {
-            let group = group(of: indexes[start])
+            let chunk = owner(of: indexes[start])
             var end = start + 1
-            while end < indexes.count, self.group(of: indexes[end]) == group { end += 1 }
+            while end < indexes.count, owner(of: indexes[end]) == chunk { end += 1 }
             try await send(Array(indexes[start..<end]), ordered: true)
             start = end
         }
@@ -242,7 +232,7 @@ final class InsertWriter {
         // costs it a round trip of its own.
         var byHash: [UInt64: Int] = [:]
         byHash.reserveCapacity(batch.ids.count)
-        var perGroup: [GroupID: [Value]] = [:]
+        var asked: [Int] = []
         var turnBegan = router.clock.nanoseconds
         for (index, id) in batch.ids.enumerated() {
             if index & 1023 == 1023 { try await router.makeWay(since: &turnBegan) }
@@ -257,39 +247,36 @@ final class InsertWriter {
                 continue
             }
             byHash[batch.hashes[index]] = index
-            perGroup[group(of: index), default: []].append(id)
+            asked.append(index)
         }
-        var retries = StaleRetries()
-        while true {
-            let questions = perGroup.sorted { $0.key < $1.key }.map { group, ids in
-                let filter: Document = ["_id": .document(["$in": .array(BSONArray(ids))])]
-                return Question(
-                    group,
-                    GroupRequest(
-                        .find, collection: descriptor.id, epoch: descriptor.epoch,
-                        body: [
-                            "filter": .document(filter), "projection": ["_id": 1],
-                            "batchSize": .int32(Int32(ids.count)), "singleBatch": true,
-                        ]), descriptor)
+        try await withOwners { () async throws(QueryError) in
+            let questions = try await shares(of: asked).sorted { $0.key < $1.key }.map { chunk, indexes in
+                let filter: Document = ["_id": ["$in": .array(BSONArray(indexes.map { batch.ids[$0] }))]]
+                var body = FindBody(filter: filter, projection: ["_id": 1])
+                (body.batchSize, body.isSingleBatch) = (indexes.count, true)
+                return Question(.find, to: chunk, of: descriptor, body: body.document)
             }
-            do throws(CommandFailure) {
-                for reply in try await router.caller.ask(questions, context).replies() {
-                    for (count, document) in reply.documents.enumerated() {
-                        if count & 1023 == 1023 { try? await router.makeWay(since: &turnBegan) }
-                        guard let id = document["_id"] else { continue }
-                        if let index = byHash[XXH64.hash(StoredValue.encode(id))] { suspects.insert(index) }
-                    }
+            for reply in try await router.caller.ask(questions, context).replies() {
+                for (count, document) in reply.documents.enumerated() {
+                    if count & 1023 == 1023 { try? await router.makeWay(since: &turnBegan) }
+                    guard let id = document["_id"] else { continue }
+                    if let index = byHash[XXH64.hash(StoredValue.encode(id))] { suspects.insert(index) }
                 }
-                return suspects
-            } catch {
-                guard case .stale = error else { throw error.queryError }
-                try await refresh(&retries)
-                // Placement may differ now; the ids are the same.
-                let ids = perGroup.sorted { $0.key < $1.key }.flatMap(\.value)
-                perGroup = [:]
-                for id in ids { perGroup[Targeting.group(of: id, in: descriptor), default: []].append(id) }
             }
         }
+        return suspects
+    }
+
+    /// The documents that each chunk owns, in their order.
+    private func shares(of indexes: [Int]) async throws(QueryError) -> [ChunkReference: [Int]] {
+        if let sole = descriptor.soleOwner { return indexes.isEmpty ? [:] : [sole: indexes] }
+        var shares: [ChunkReference: [Int]] = [:]
+        var turnBegan = router.clock.nanoseconds
+        for (count, index) in indexes.enumerated() {
+            if count & 1023 == 1023 { try await router.makeWay(since: &turnBegan) }
+            shares[owner(of: index), default: []].append(index)
+        }
+        return shares
     }
 
     /// Which documents of the batch a former try of the same command stored.
@@ -301,60 +288,32 @@ final class InsertWriter {
         return indexes
     }
 
-    private func refresh(_ retries: inout StaleRetries) async throws(QueryError) {
-        try await retries.next(router, context)
-        descriptor = try await router.collectionForWriting(namespace, fresh: true, context)
+    /// Does a round with the collection as ``descriptor`` has it, and again with a newer one while it is stale.
+    private func withOwners(_ round: () async throws(QueryError) -> Void) async throws(QueryError) {
+        try await router.withOwners(of: namespace, known: descriptor, creates: true, context) {
+            (present, _) async throws(QueryError) in
+            descriptor = present
+            try await round()
+        }
     }
 
     /// Sends documents to their groups, all groups at once, and notes what came of each.
     private func send(_ indexes: [Int], ordered: Bool) async throws(QueryError) {
         var pending = indexes
-        var retries = StaleRetries()
-        while !pending.isEmpty {
-            var perGroup: [GroupID: [Int]] = [:]
-            var turnBegan = router.clock.nanoseconds
-            for (count, index) in pending.enumerated() {
-                if count & 1023 == 1023 { try await router.makeWay(since: &turnBegan) }
-                perGroup[group(of: index), default: []].append(index)
-            }
-            let groups = perGroup.keys.sorted()
-            var queues = groups.map { perGroup[$0]![...] }
-            var stale: [Int] = []
-            var failure: QueryError?
-            // More than a request may carry goes in several rounds.
-            while failure == nil, queues.contains(where: { !$0.isEmpty }) {
-                var parts: [(queue: Int, indexes: ArraySlice<Int>)] = []
-                var questions: [Question] = []
-                for queue in queues.indices where !queues[queue].isEmpty {
-                    let part = nextPart(of: &queues[queue])
-                    parts.append((queue, part))
-                    questions.append(question(groups[queue], part, ordered: ordered))
-                }
-                let results = await router.caller.ask(questions, context)
-                for (part, result) in zip(parts, results) {
-                    if !errors.isEmpty { try await router.makeWay(since: &turnBegan) }
-                    do throws(CommandFailure) {
-                        let hadError = try note(try result.reply(), part.indexes)
-                        if hadError && ordered { queues[part.queue] = [] }
-                    } catch {
-                        switch error {
-                        case .stale:
-                            stale.append(contentsOf: part.indexes)
-                            stale.append(contentsOf: queues[part.queue])
-                            queues[part.queue] = []
-                        case .error(let error): failure = failure ?? error
-                        }
-                    }
-                }
-            }
-            if let failure { throw failure }
-            if ordered, !errors.isEmpty { break }
-            pending = stale.sorted()
-            guard !pending.isEmpty else { break }
-            let wasWhole = descriptor.groups.count == 1
-            try await refresh(&retries)
+        var wasWhole = descriptor.soleOwner != nil
+        try await withOwners { () async throws(QueryError) in
             // One group keeps the order by itself, several do not.
-            if ordered, wasWhole, descriptor.groups.count > 1 { return try await sendInOrder(pending) }
+            if ordered, wasWhole, descriptor.soleOwner == nil { return try await sendInOrder(pending) }
+            wasWhole = descriptor.soleOwner != nil
+            var turnBegan = router.clock.nanoseconds
+            pending = try await router.sendInParts(
+                shares(of: pending), context, nextPart: nextPart, question: { question($0, $1, ordered: ordered) },
+                note: { (reply, part) async throws(QueryError) in
+                    if !errors.isEmpty { try await router.makeWay(since: &turnBegan) }
+                    return try !note(reply, part) || !ordered
+                }
+            ).sorted()
+            if !pending.isEmpty, !ordered || errors.isEmpty { throw .stale }
         }
         // Several groups may each have met an error of their own; an ordered batch reports the first.
         if ordered, let first = errors.min(by: { $0.index < $1.index }) { errors = [first] }
@@ -374,21 +333,18 @@ final class InsertWriter {
         return part
     }
 
-    private func question(_ group: GroupID, _ indexes: ArraySlice<Int>, ordered: Bool) -> Question {
-        var body: Document = ordered ? Document() : ["ordered": false]
-        if batch.part > 0 { body.set("part", .int32(batch.part)) }
-        options.set(in: &body)
-        let request = GroupRequest(
-            .insert, collection: descriptor.id, epoch: descriptor.epoch, session: stamp,
-            statementIDs: indexes.map { batch.statementIDs[$0] }, body: body,
-            documents: indexes.map { batch.documents[$0] })
-        return Question(group, request, descriptor)
+    private func question(_ chunk: ChunkReference, _ indexes: ArraySlice<Int>, ordered: Bool) -> Question {
+        Question(
+            .insert, to: chunk, of: descriptor, body: options.body(isOrdered: ordered, part: batch.part),
+            documents: indexes.map { batch.documents[$0] }
+        ).numbered(stamp, indexes.map { batch.statementIDs[$0] })
     }
 
     /// - Returns: whether a document was refused.
-    private func note(_ reply: GroupReply, _ indexes: ArraySlice<Int>) throws(CommandFailure) -> Bool {
-        stored += Int(try reply.body.countField("n"))
-        let refused = try reply.body.writeErrors()
+    private func note(_ reply: GroupReply, _ indexes: ArraySlice<Int>) throws(QueryError) -> Bool {
+        let written = WriteReply(reply.body)
+        stored += Int(try written.matched())
+        let refused = written.errors
         for (position, error) in refused {
             guard position < indexes.count else { continue }
             let index = indexes[indexes.startIndex + position]

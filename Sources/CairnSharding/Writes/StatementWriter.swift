@@ -5,11 +5,7 @@ import CairnQuery
 ///
 /// A statement about one `_id` goes to the group that owns it; neighbours with the same group go together, and in an
 /// unordered command all such statements go out at once. One about all matching documents goes to every group. One
-/// about *one* document that is not named by its `_id` needs two steps: every group is asked for a candidate, and the
-/// first is then changed where it lives, by `_id` and the original filter together; when another client got there
-/// first, the search begins again. A group carries a numbered statement out once, and before the search the groups are
-/// asked whether one of them did already, and not to do it any more for an earlier try (``GroupRequest/attempt``), so
-/// that a repetition does not change a second document.
+/// about *one* document that is not named by its `_id` is a ``SingleChange``.
 final class StatementWriter {
     private let router: Router
     private let operation: GroupOperation
@@ -85,13 +81,13 @@ final class StatementWriter {
     private func runInOrder(_ statements: [WriteStatement]) async throws(QueryError) {
         var start = 0
         while start < statements.count, outcome.errors.isEmpty {
-            guard let group = try await group(of: statements[start]) else {
+            guard let chunk = try await owner(of: statements[start]) else {
                 try await runAlone(statements[start])
                 start += 1
                 continue
             }
             var end = start + 1
-            while end < statements.count, try await self.group(of: statements[end]) == group {
+            while end < statements.count, try await owner(of: statements[end]) == chunk {
                 end += 1
                 if end & 255 == 0 { try await router.makeWay(since: &turnBegan) }
             }
@@ -107,7 +103,7 @@ final class StatementWriter {
         for statement in statements {
             if statement.index & 255 == 255 { try await router.makeWay(since: &turnBegan) }
             do throws(QueryError) {
-                if try await group(of: statement) != nil {
+                if try await owner(of: statement) != nil {
                     targeted.append(statement)
                 } else {
                     others.append(statement)
@@ -120,88 +116,65 @@ final class StatementWriter {
         for statement in others { try await runAlone(statement) }
     }
 
-    /// The one group that can carry the statement out by itself, if there is one.
-    private func group(of statement: WriteStatement) async throws(QueryError) -> GroupID? {
+    /// The one chunk that can carry the statement out by itself, if there is one.
+    private func owner(of statement: WriteStatement) async throws(QueryError) -> ChunkReference? {
         guard let descriptor else { return nil }
-        if descriptor.chunks.count == 1 { return descriptor.chunks[0].group }
-        return try await router.group(
-            for: statement.filter, in: descriptor, collation(of: statement, in: descriptor), context)
+        if let sole = descriptor.soleOwner { return sole }
+        return try await router.owner(for: statement.filter, statement.collation, in: descriptor, context)
     }
 
-    private func collation(
-        of statement: WriteStatement, in descriptor: CollectionDescriptor
-    ) throws(QueryError) -> Collation? {
-        try descriptor.collation(asGiven: statement.collation)
+    /// Does a round with the collection as ``descriptor`` has it, and again with a newer one while it is stale. Nothing
+    /// is done once the collection is gone.
+    private func withOwners(
+        creates: @autoclosure () -> Bool,
+        _ round: (CollectionDescriptor, _ isRepeated: Bool) async throws(QueryError) -> Void
+    ) async throws(QueryError) {
+        guard let known = descriptor else { return }
+        let done: Void? = try await router.withOwners(of: namespace, known: known, creates: creates(), context) {
+            (present, isRepeated) async throws(QueryError) in
+            descriptor = present
+            try await round(present, isRepeated)
+        }
+        if done == nil { descriptor = nil }
     }
 
-    /// After a group refused the epoch.
-    private func refresh(_ retries: inout StaleRetries, forUpsert: Bool) async throws(QueryError) {
-        try await retries.next(router, context)
-        descriptor =
-            forUpsert
-            ? try await router.collectionForWriting(namespace, fresh: true, context)
-            : try await router.collection(namespace, fresh: true, context)
-    }
-
-    // MARK: statements with a group of their own
+    // MARK: statements with a chunk of their own
 
     private func send(_ statements: [WriteStatement], ordered: Bool) async throws(QueryError) {
         var pending = statements
-        var retries = StaleRetries()
-        while !pending.isEmpty, let sent = descriptor {
-            var perGroup: [GroupID: [WriteStatement]] = [:]
+        var sentTo = descriptor?.id
+        try await withOwners(creates: pending.contains(where: \.isUpsert)) { (present, _) async throws(QueryError) in
+            // What one group had in order may be several groups' by now.
+            if ordered, present.id != sentTo { return try await runInOrder(pending) }
+            sentTo = present.id
+            var shares: [ChunkReference: [WriteStatement]] = [:]
             for (count, statement) in pending.enumerated() {
                 if count & 255 == 255 { try await router.makeWay(since: &turnBegan) }
-                guard let group = try await group(of: statement) else {
+                guard let chunk = try await owner(of: statement) else {
                     // The collection was placed anew meanwhile, and no one group has all of it any more.
                     try await runAlone(statement)
                     continue
                 }
-                perGroup[group, default: []].append(statement)
+                shares[chunk, default: []].append(statement)
             }
-            let groups = perGroup.keys.sorted()
-            var queues = groups.map { perGroup[$0]![...] }
-            pending = []
-            var failure: QueryError?
-            // More than a request may carry goes in several rounds.
-            while failure == nil, queues.contains(where: { !$0.isEmpty }) {
-                var parts: [(queue: Int, statements: [WriteStatement])] = []
-                var questions: [Question] = []
-                for queue in queues.indices where !queues[queue].isEmpty {
-                    let part = nextPart(of: &queues[queue])
-                    var question = question(groups[queue], part.map(\.document), of: part, ordered: ordered)
+            pending = try await router.sendInParts(
+                shares, context, nextPart: nextPart,
+                question: { chunk, part in
+                    var question = question(chunk, of: present, part.map(\.document), for: part, ordered: ordered)
                     question.endsWithCommand = part.contains(where: \.isMulti)
-                    parts.append((queue, part))
-                    questions.append(question)
+                    return question
+                },
+                note: { (reply, part) throws(QueryError) in
+                    try note(WriteReply(reply.body), part)
+                    return !ordered || outcome.errors.isEmpty
                 }
-                let results = await router.caller.ask(questions, context)
-                for (part, result) in zip(parts, results) {
-                    do throws(CommandFailure) {
-                        try note(try result.reply(), part.statements)
-                        if ordered, !outcome.errors.isEmpty { queues[part.queue] = [] }
-                    } catch {
-                        switch error {
-                        case .stale:
-                            pending += part.statements + queues[part.queue]
-                            queues[part.queue] = []
-                        case .error(let error): failure = failure ?? error
-                        }
-                    }
-                }
-            }
-            if let failure { throw failure }
-            if ordered, !outcome.errors.isEmpty { return }
-            if !pending.isEmpty {
-                pending.sort { $0.index < $1.index }
-                try await refresh(&retries, forUpsert: pending.contains(where: \.isUpsert))
-                // What one group had in order may be several groups' by now.
-                if ordered, descriptor?.id != sent.id { return try await runInOrder(pending) }
-            }
+            ).sorted { $0.index < $1.index }
+            if !pending.isEmpty, !ordered || outcome.errors.isEmpty { throw .stale }
         }
     }
 
     /// As many statements as a request may carry: they are remembered together.
-    private func nextPart(of queue: inout ArraySlice<WriteStatement>) -> [WriteStatement] {
+    private func nextPart(of queue: inout ArraySlice<WriteStatement>) -> ArraySlice<WriteStatement> {
         guard let first = queue.first else { return [] }
         var bytes = 0
         var end = queue.startIndex
@@ -211,39 +184,31 @@ final class StatementWriter {
             end += 1
         }
         defer { queue = queue[end...] }
-        return Array(queue[..<end])
+        return queue[..<end]
     }
 
     /// - Parameter statements: of one part, whose documents these are in the form for the group.
     private func question(
-        _ group: GroupID, _ documents: [Document], of statements: [WriteStatement], _ attempt: UInt64? = nil,
-        ordered: Bool
+        _ chunk: ChunkReference, of descriptor: CollectionDescriptor, _ documents: [Document],
+        for statements: ArraySlice<WriteStatement>, attempt: UInt64? = nil, ordered: Bool = true
     ) -> Question {
-        var body: Document = ordered ? Document() : ["ordered": false]
-        if let part = statements.first?.part, part > 0 { body.set("part", .int32(part)) }
-        if let variables { body.set("let", .document(variables)) }
-        options.set(in: &body)
-        let request = GroupRequest(
-            operation, collection: descriptor!.id, epoch: descriptor!.epoch, session: stamp,
-            statementIDs: statements.map(\.id),
-            attempt: attempt, body: body, documents: documents)
-        return Question(group, request, descriptor)
+        let body = options.body(isOrdered: ordered, part: statements.first?.part ?? 0, variables: variables)
+        return Question(operation, to: chunk, of: descriptor, body: body, documents: documents)
+            .numbered(stamp, statements.map(\.id), attempt: attempt)
     }
 
     /// Adds a group's answer to the outcome.
-    private func note(_ reply: GroupReply, _ statements: [WriteStatement]) throws(CommandFailure) {
-        outcome.matched += try reply.body.countField("n")
-        if operation == .update { outcome.modified += try reply.body.countField("nModified") }
+    private func note(_ reply: WriteReply, _ statements: ArraySlice<WriteStatement>) throws(QueryError) {
+        outcome.matched += try reply.matched()
+        if operation == .update { outcome.modified += reply.modified }
         if options.wantsEach {
-            for (position, counts) in try reply.body.eachCounts() where position < statements.count {
-                add(counts, of: statements[position])
-            }
+            for (statement, counts) in zip(statements, try reply.each()) { add(counts, of: statement) }
         }
-        for (position, id) in try reply.body.upsertedIDs() where position < statements.count {
-            outcome.upserted.append((statements[position].index, id))
+        for (position, id) in reply.upserted where position < statements.count {
+            outcome.upserted.append((statements[statements.startIndex + position].index, id))
         }
-        for (position, error) in try reply.body.writeErrors() where position < statements.count {
-            let index = statements[position].index
+        for (position, error) in reply.errors where position < statements.count {
+            let index = statements[statements.startIndex + position].index
             outcome.errors.append((index, Router.writeError(error, at: index)))
         }
     }
@@ -270,197 +235,102 @@ final class StatementWriter {
 
     /// All matching documents, wherever they are.
     private func runEverywhere(_ statement: WriteStatement) async throws(QueryError) {
-        var retries = StaleRetries()
-        // Each group is asked until it has done its part under the newest epoch; one that has is not asked again.
-        var done: Set<GroupID> = []
-        var matched: Int64 = 0
         if let descriptor, router.hasFormerWrites(descriptor) {
             // Each group has all that was done in those of the former collection, and would count it.
-            let executed = try await router.executed(
-                stamp, statementIDs: [statement.id], part: statement.part, of: descriptor, context)
-            do throws(CommandFailure) {
-                if let result = executed[statement.id], try note(formerTry: result, of: statement) { return }
-            } catch { throw error.queryError }
+            if let result = try await executed(statement, in: descriptor), note(formerTry: result, of: statement) {
+                return
+            }
         }
-        while let descriptor {
-            let groups = try await router.targets(
-                for: statement.filter, in: descriptor, collation(of: statement, in: descriptor), context
-            ).groups.filter { !done.contains($0) }
-            let questions = groups.map { group in
-                var question = question(
-                    group, [statement.document(filter: statement.filter, upsert: false)], of: [statement], ordered: true
-                )
-                question.endsWithCommand = true
-                return question
-            }
-            var isStale = false
-            var failure: QueryError?
-            for (group, result) in zip(groups, await router.caller.ask(questions, context)) {
-                do throws(CommandFailure) {
-                    let reply = try result.reply()
-                    matched += try reply.body.countField("n")
-                    try note(reply, [statement])
-                    done.insert(group)
-                } catch {
-                    switch error {
-                    case .stale: isStale = true
-                    case .error(let error): failure = failure ?? error
-                    }
-                }
-            }
-            if let failure { throw failure }
-            if !isStale { break }
-            try await refresh(&retries, forUpsert: statement.isUpsert)
-            if let now = self.descriptor, now.id != descriptor.id {
+        // Each chunk is asked until it has done its part under the newest epoch; one that has is not asked again.
+        var done: Set<ChunkReference> = []
+        var matched: Int64 = 0
+        var former = descriptor
+        try await withOwners(creates: statement.isUpsert) { (present, _) async throws(QueryError) in
+            if let former, former.id != present.id {
                 // Another collection has the name, a copy of this one perhaps. What one group has done cannot be told
                 // there from what others have not.
-                let executed = try await router.executed(
-                    stamp, statementIDs: [statement.id], part: statement.part, of: descriptor, context)
-                guard matched == 0, executed.isEmpty else {
+                guard try await executed(statement, in: former) == nil, matched == 0 else {
                     throw QueryError(
                         .queryPlanKilled,
                         "\(namespace) was replaced while the statement ran: it was carried out for some documents only")
                 }
                 done = []
             }
+            former = present
+            let collation = try present.collation(asGiven: statement.collation)
+            let chunks = try await router.targets(for: statement.filter, in: present, collation, context).chunks
+                .filter { !done.contains($0) }
+            let document = statement.document(filter: statement.filter, upsert: false)
+            let questions = chunks.map { chunk in
+                var question = question(chunk, of: present, [document], for: [statement])
+                question.endsWithCommand = true
+                return question
+            }
+            let results = await router.caller.ask(questions, context)
+            for case (let chunk, .success(let reply)) in zip(chunks, results) {
+                matched += try WriteReply(reply.body).matched()
+                try note(WriteReply(reply.body), [statement])
+                done.insert(chunk)
+            }
+            _ = try results.replies()
         }
-        guard matched == 0, statement.isUpsert, outcome.errors.isEmpty else { return }
-        do throws(CommandFailure) { try await upsert(statement) } catch { throw error.queryError }
+        if matched == 0, statement.isUpsert, outcome.errors.isEmpty { try await upsertOne(statement) }
+    }
+
+    private func executed(
+        _ statement: WriteStatement, in descriptor: CollectionDescriptor
+    ) async throws(QueryError) -> ExecutedStatement? {
+        try await router.executed(stamp, statementIDs: [statement.id], part: statement.part, of: descriptor, context)[
+            statement.id]
+    }
+
+    /// Nothing matched a statement about many documents: the new one goes to the chunk of its `_id`.
+    private func upsertOne(_ statement: WriteStatement) async throws(QueryError) {
+        let id = try router.upsertID(filter: statement.filter, update: statement.document["u"], variables: variables)
+        var document = statement.document(filter: statement.filter.and(id: id), upsert: true)
+        document.set("multi", false)
+        try await withOwners(creates: true) { (present, _) async throws(QueryError) in
+            let question = question(Targeting.owner(of: id, in: present), of: present, [document], for: [statement])
+            try note(WriteReply(await router.caller.ask(question, context).reply().body), [statement])
+        }
     }
 
     /// One matching document, which must be found first.
     private func runOnOne(_ statement: WriteStatement) async throws(QueryError) {
-        var retries = StaleRetries()
-        var races = 0
-        var claim: Claim?
-        while let descriptor {
+        let change = SingleChange(
+            filter: statement.filter, sort: try statement.document.nested("sort"), hint: statement.document["hint"],
+            collation: statement.collation, variables: variables,
+            upsert: statement.isUpsert ? statement.document["u"] : nil, stamp: stamp, statementID: statement.id,
+            part: statement.part)
+        try await withOwners(creates: statement.isUpsert) { (present, isRepeated) async throws(QueryError) in
             // One group may have all of the collection by now, and knows what was done under the statement's number.
-            if try await group(of: statement) != nil { return try await send([statement], ordered: true) }
-            let collation = try collation(of: statement, in: descriptor)
-            let groups = try await router.targets(
-                for: statement.filter, in: descriptor, collation, context
-            ).groups
-            do throws(CommandFailure) {
-                if context.session != nil || router.hasFormerWrites(descriptor), claim == nil {
-                    let (new, executed) = try await router.claim(
-                        stamp, statementID: statement.id, part: statement.part, of: descriptor, context)
-                    if let executed, try note(formerTry: executed.result, of: statement) { return }
-                    claim = new
+            if try await owner(of: statement) != nil { return try await send([statement], ordered: true) }
+            try await router.change(change, in: present, isRepeated: isRepeated, context) {
+                (step, chunk, attempt) async throws(QueryError) in
+                var document: Document
+                switch step {
+                case .recall(let result): return note(formerTry: result, of: statement)
+                case .upsert(let filter): document = statement.document(filter: filter, upsert: true)
+                case .change(let filter, let record):
+                    document = statement.document(filter: filter, upsert: false)
+                    if let record { document.set(FindBody.recordField, record) }
                 }
-                let found = try await candidate(
-                    for: statement, groups: groups, confirming: claim?.confirmations ?? [])
-                guard let (group, id) = found else {
-                    if statement.isUpsert { try await upsert(statement, claim?.attempt) }
-                    return
-                }
-                var narrowed = statement.document(filter: statement.filter.and(id: id), upsert: false)
-                if collation != nil {
-                    // A filter for the `_id` could mean others that are equal to it.
-                    narrowed = statement.document(filter: statement.filter, upsert: false)
-                    narrowed.set(Router.recordField, id)
-                }
-                let reply = try await router.caller.ask(
-                    question(group, [narrowed], of: [statement], claim?.attempt, ordered: true), context
-                ).reply()
-                let matched = try reply.body.countField("n")
-                let refused = try reply.body.writeErrors()
-                if matched > 0 || !refused.isEmpty {
-                    return try note(reply, [statement])
-                }
-                races += 1
-                guard races < Router.racesMax, router.clock.nanoseconds < context.deadline else {
-                    throw .error(QueryError(.writeConflict, "other writes were faster \(races) times"))
-                }
-            } catch {
-                guard case .stale = error else { throw error.queryError }
-                claim = nil
-                try await refresh(&retries, forUpsert: statement.isUpsert)
+                let question = question(chunk, of: present, [document], for: [statement], attempt: attempt)
+                let reply = WriteReply(try await router.caller.ask(question, context).reply().body)
+                try note(reply, [statement])
+                return try reply.matched() > 0 || !reply.errors.isEmpty
             }
         }
     }
 
     /// Adds what a former try of the statement came to, if it went to its end.
-    private func note(formerTry result: Document, of statement: WriteStatement) throws(CommandFailure) -> Bool {
-        guard result["unfinished"] == nil else { return false }
-        do throws(QueryError) {
-            let counts = (matched: try result.integer("n") ?? 0, modified: try result.integer("nModified") ?? 0)
-            outcome.matched += counts.matched
-            outcome.modified += counts.modified
-            if options.wantsEach { add(counts, of: statement) }
-            if let id = result["upserted"] { outcome.upserted.append((statement.index, id)) }
-            return true
-        } catch {
-            throw .error(error)
-        }
+    private func note(formerTry result: ExecutedStatement, of statement: WriteStatement) -> Bool {
+        guard !result.isUnfinished else { return false }
+        let counts = (matched: Int64(result.matched), modified: Int64(result.modified))
+        outcome.matched += counts.matched
+        outcome.modified += counts.modified
+        if options.wantsEach { add(counts, of: statement) }
+        if let id = result.upserted { outcome.upserted.append((statement.index, id)) }
+        return true
     }
-
-    /// The first document that matches: in the statement's order, else in that of `_id`, as far as each group goes by
-    /// it.
-    private func candidate(
-        for statement: WriteStatement, groups: [GroupID], confirming confirmations: [Question]
-    ) async throws(CommandFailure) -> (group: GroupID, id: Value)? {
-        var body: Document = [
-            "filter": .document(statement.filter), "limit": 1, "batchSize": 1, "singleBatch": true,
-        ]
-        let order = try sortSpecification(of: statement)
-        if let sort = statement.document["sort"] { body.set("sort", sort) } else { body.set("projection", ["_id": 1]) }
-        if let hint = statement.document["hint"] { body.set("hint", hint) }
-        if let collation = statement.collation { body.set("collation", .document(collation)) }
-        if let variables { body.set("let", .document(variables)) }
-        let questions = groups.map { group in
-            Question(
-                group,
-                GroupRequest(.find, collection: descriptor!.id, epoch: descriptor!.epoch, body: body), descriptor)
-        }
-        let replies = try await router.caller.ask(questions + confirmations, context).replies()
-        var best: (group: GroupID, document: Document)?
-        for (group, reply) in zip(groups, replies) {
-            guard let document = reply.documents.first else { continue }
-            if let former = best, try !order.isBefore(document, former.document) { continue }
-            best = (group, document)
-        }
-        return best.flatMap { best in best.document["_id"].map { (best.group, $0) } }
-    }
-
-    private func sortSpecification(of statement: WriteStatement) throws(CommandFailure) -> SortSpecification {
-        do throws(QueryError) {
-            guard let sort = try statement.document.nested("sort"), !sort.isEmpty else { return try .byID }
-            return try SortSpecification(parsing: sort, collation: try collation(of: statement, in: descriptor!))
-        } catch {
-            throw .error(error)
-        }
-    }
-
-    /// Nothing matched: the new document goes to the group of its `_id`.
-    private func upsert(_ statement: WriteStatement, _ attempt: UInt64? = nil) async throws(CommandFailure) {
-        do throws(QueryError) {
-            let id = try router.upsertID(
-                filter: statement.filter, update: statement.document["u"], variables: variables)
-            var retries = StaleRetries()
-            while let descriptor {
-                let group = Targeting.group(of: id, in: descriptor)
-                var document = statement.document(filter: statement.filter.and(id: id), upsert: true)
-                if statement.isMulti { document.set("multi", .bool(false)) }
-                let result = await router.caller.ask(
-                    question(group, [document], of: [statement], attempt, ordered: true), context)
-                do throws(CommandFailure) { return try note(try result.reply(), [statement]) } catch {
-                    guard case .stale = error else { throw error.queryError }
-                    // Whoever has claimed the write begins again with the claim.
-                    if attempt != nil { break }
-                    try await refresh(&retries, forUpsert: true)
-                }
-            }
-        } catch {
-            throw .error(error)
-        }
-        if attempt != nil { throw .stale }
-    }
-}
-
-extension Router {
-    /// How often a search for a document to change starts again because another client changed what it found.
-    static let racesMax = 100
-
-    /// Names the one document that a statement is about, exactly, beside a filter under a collation.
-    static let recordField = "$recordID"
 }

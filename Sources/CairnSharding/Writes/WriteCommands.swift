@@ -57,21 +57,7 @@ extension Router {
 
     /// The answer to an `insert`, a `delete` or, with `nModified`, an `update`.
     func reply(to outcome: WriteOutcome, isUpdate: Bool = false) async throws(QueryError) -> Document {
-        try await apartIfMany(outcome.upserted.count + outcome.errors.count) {
-            var builder = DocumentBuilder()
-            builder.append("n", Router.number(outcome.matched))
-            if !outcome.upserted.isEmpty {
-                builder.appendArray("upserted") { array in
-                    for (index, id) in outcome.upserted.sorted(by: { $0.index < $1.index }) {
-                        array.append(["index": .int32(Int32(index)), "_id": id] as Document)
-                    }
-                }
-            }
-            if isUpdate { builder.append("nModified", Router.number(outcome.modified)) }
-            Router.append(writeErrors: outcome.errors, to: &builder)
-            builder.append("ok", .double(1))
-            return builder.finish()
-        }
+        try await apartIfMany(outcome.upserted.count + outcome.errors.count) { outcome.reply(isUpdate: isUpdate) }
     }
 
     /// Errors beyond so many bytes have an empty message, as in MongoDB, and no details. 100,000 such ones fit into
@@ -92,67 +78,58 @@ extension Router {
     }
 }
 
-extension CommandFailure {
-    /// For requests that concern no collection, or whose staleness was dealt with.
-    var queryError: QueryError {
-        switch self {
-        case .error(let error): error
-        case .stale: QueryError(.staleShardVersion, "the collection was changed while the command ran")
+extension WriteOutcome {
+    /// As MongoDB answers.
+    func reply(isUpdate: Bool) -> Document {
+        var builder = DocumentBuilder()
+        builder.append("n", Router.number(matched))
+        if !upserted.isEmpty {
+            builder.appendArray("upserted") { array in
+                for (index, id) in upserted.sorted(by: { $0.index < $1.index }) {
+                    array.append(["index": .int32(Int32(index)), "_id": id] as Document)
+                }
+            }
         }
+        if isUpdate { builder.append("nModified", Router.number(modified)) }
+        Router.append(writeErrors: errors, to: &builder)
+        builder.append("ok", .double(1))
+        return builder.finish()
     }
 }
 
-extension Document {
-    /// A group's `writeErrors`, each with its index in the request.
-    func writeErrors() throws(CommandFailure) -> [(Int, Document)] {
-        do throws(QueryError) {
-            guard let list = try list("writeErrors") else { return [] }
-            var errors: [(Int, Document)] = []
-            for error in try list.documents(of: "writeErrors") {
-                errors.append((Int(try error.integer("index") ?? 0), error))
-            }
-            return errors
-        } catch {
-            throw .error(error)
-        }
-    }
-
-    /// A group's `each`: what each statement of the request matched and modified.
-    func eachCounts() throws(CommandFailure) -> [(Int, (matched: Int64, modified: Int64))] {
-        guard case .array(let list)? = self["each"] else {
-            throw .error(QueryError(.internalError, "a group's answer has no 'each'"))
-        }
-        let numbers = list.map { $0.asInt64Exactly ?? 0 }
-        return (0..<numbers.count / 2).map { ($0, (numbers[2 * $0], numbers[2 * $0 + 1])) }
-    }
-
-    /// A group's `upserted`, each with its index in the request.
-    func upsertedIDs() throws(CommandFailure) -> [(Int, Value)] {
-        do throws(QueryError) {
-            guard let list = try list("upserted") else { return [] }
-            var ids: [(Int, Value)] = []
-            for upserted in try list.documents(of: "upserted") {
-                if let id = upserted["_id"] { ids.append((Int(try upserted.integer("index") ?? 0), id)) }
-            }
-            return ids
-        } catch {
-            throw .error(error)
-        }
-    }
-
-    /// `executed` of ``GroupOperation/checkExecuted``.
-    func executedStatements() throws(CommandFailure) -> [(Int32, Document)] {
-        do throws(QueryError) {
-            guard let list = try list("executed") else { return [] }
-            var statements: [(Int32, Document)] = []
-            for statement in try list.documents(of: "executed") {
-                if let id = try statement.integer("stmtId").flatMap(Int32.init(exactly:)) {
-                    statements.append((id, statement))
+extension Router {
+    /// Sends statements to their chunks, all chunks at once. More than a request may carry goes in several rounds.
+    ///
+    /// - Parameters:
+    ///   - nextPart: takes as many off a chunk's statements as one request may carry.
+    ///   - note: takes in a reply, and says whether the chunk is to get the rest of its statements.
+    /// - Returns: the statements that were not carried out because the router's map is stale.
+    func sendInParts<Statement>(
+        _ shares: [ChunkReference: [Statement]], _ context: CommandContext,
+        nextPart: (inout ArraySlice<Statement>) -> ArraySlice<Statement>,
+        question: (ChunkReference, ArraySlice<Statement>) -> Question,
+        note: (GroupReply, ArraySlice<Statement>) async throws(QueryError) -> Bool
+    ) async throws(QueryError) -> [Statement] {
+        var queues = shares.sorted { $0.key < $1.key }.map { (chunk: $0.key, rest: $0.value[...]) }
+        var refused: [Statement] = []
+        while !queues.isEmpty {
+            let parts = queues.indices.map { nextPart(&queues[$0].rest) }
+            let results = await caller.ask(zip(queues, parts).map { question($0.chunk, $1) }, context)
+            var failure: QueryError?
+            for (place, result) in results.enumerated() {
+                do throws(QueryError) {
+                    if try await !note(result.reply(), parts[place]) { queues[place].rest = [] }
+                } catch  where error.isStale {
+                    refused += parts[place] + queues[place].rest
+                    queues[place].rest = []
+                } catch {
+                    // What the other chunks have done is still to be noted.
+                    failure = failure ?? error
                 }
             }
-            return statements
-        } catch {
-            throw .error(error)
+            if let failure { throw failure }
+            queues.removeAll { $0.rest.isEmpty }
         }
+        return refused
     }
 }

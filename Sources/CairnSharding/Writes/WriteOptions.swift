@@ -15,10 +15,11 @@ struct WriteOptions {
         keepsEmptyTimestamps = command.flag("bypassEmptyTsReplacement") ?? false
     }
 
-    /// Tells a group.
-    func set(in body: inout Document) {
-        if bypassesValidation { body.set("bypassDocumentValidation", true) }
-        if keepsEmptyTimestamps { body.set("bypassEmptyTsReplacement", true) }
-        if wantsEach { body.set("each", true) }
+    /// What a group is told.
+    func body(isOrdered: Bool, part: Int32, variables: Document? = nil) -> Document {
+        WriteBody(
+            isOrdered: isOrdered, part: part, variables: variables, bypassesValidation: bypassesValidation,
+            keepsEmptyTimestamps: keepsEmptyTimestamps, wantsEach: wantsEach
+        ).document
     }
 }

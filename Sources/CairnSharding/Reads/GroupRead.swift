@@ -1,0 +1,165 @@
+import CairnBSON
+import CairnQuery
+
+/// A `find` or `aggregate` on some chunks of a collection, with what is asked on each way of a ``ReadRoute``.
+struct GroupRead {
+    /// The first documents in an order, of which each chunk is asked for `count`.
+    struct Share {
+        let body: () -> Document
+        let count: Int64
+        let needed: Int64
+        let order: SortSpecification
+    }
+
+    let operation: GroupOperation
+    let targets: Targets
+    let descriptor: CollectionDescriptor
+    /// What each chunk is asked for all that it may have to give.
+    let body: () -> Document
+    /// What one node is asked for the whole result.
+    var jointRequest: GroupRequest?
+    var share: Share?
+
+    init(
+        _ operation: GroupOperation, on targets: Targets, of descriptor: CollectionDescriptor,
+        body: @escaping () -> Document
+    ) {
+        self.operation = operation
+        self.targets = targets
+        self.descriptor = descriptor
+        self.body = body
+    }
+}
+
+extension Router {
+    /// Starts a read on its chunks, by the cheapest way that leads to an answer of one moment.
+    ///
+    /// - Returns: the streams, and whether the only one has the whole result of a joint read.
+    func open(
+        _ read: GroupRead, _ context: CommandContext
+    ) async throws(QueryError) -> (streams: [CursorStream], isJoint: Bool) {
+        let facts = ReadRoute.Read(
+            collection: read.descriptor.id, chunkCount: read.targets.chunks.count, jointRequest: read.jointRequest,
+            hasShare: read.share != nil, hasVersion: context.readVersion != nil)
+        var route = ReadRoute(facts, in: readSurroundings, now: clock.nanoseconds, &readMemory, random: random)
+        while true {
+            let way = route.way
+            let (streams, outcome) =
+                switch way {
+                case .joint(let node): try await askJointly(read.jointRequest!, at: node, context)
+                case .each(let moment, let isShare):
+                    try await askEach(read, isShare ? read.share : nil, at: moment, context)
+                }
+            route.note(outcome, now: clock.nanoseconds, &readMemory)
+            if outcome == .answered {
+                if case .joint = way { return (streams, true) }
+                return (streams, false)
+            }
+            close(streams)
+        }
+    }
+
+    var readSurroundings: ReadRoute.Surroundings {
+        ReadRoute.Surroundings(
+            layout: layout, ownNode: caller.ownNode, readsJointly: options.readsJointly,
+            readsOneVersion: options.scansReadOneVersion)
+    }
+
+    private func close(_ streams: [CursorStream]) {
+        for stream in streams where !stream.isExhausted { close(stream) }
+    }
+
+    // MARK: - Each chunk
+
+    private func askEach(
+        _ read: GroupRead, _ share: GroupRead.Share?, at moment: ReadRoute.Moment, _ context: CommandContext
+    ) async throws(QueryError) -> ([CursorStream], ReadRoute.Outcome) {
+        var body = ReadBody(share?.body() ?? read.body())
+        if moment == .settled { body.askForSettledVersion() }
+        var questions = read.targets.questions(read.operation, body.document, of: read.descriptor)
+        let agreed = moment == .agreed ? try await agreedVersions(of: read.targets.groups, context) : nil
+        for place in questions.indices { questions[place].request.readVersion = agreed?[place] ?? context.readVersion }
+        let answers = await caller.askNoting(questions, context)
+        var streams: [CursorStream] = []
+        for case (let question, (.success(let reply), let node)) in zip(questions, answers) {
+            streams.append(
+                CursorStream(group: question.group, node: node, cursor: reply.openCursor, buffer: reply.documents[...]))
+        }
+        do throws(QueryError) {
+            let replies = try answers.map(\.result).replies()
+            if moment == .settled, !ReadVersions.areOneMoment(replies.map { CursorReply($0.body) }) {
+                return (streams, .momentsDiffer)
+            }
+            guard let share else { return (streams, .answered) }
+            var turnBegan = clock.nanoseconds
+            for place in streams.indices {
+                try streams[place].makeKeys(share.order)
+                try await makeWay(since: &turnBegan)
+            }
+            return (streams, streams.suffice(for: share.needed, share: Int(share.count)) ? .answered : .sharesTooSmall)
+        } catch {
+            // Those that did open a cursor will not be asked again.
+            close(streams)
+            throw error
+        }
+    }
+
+    /// For each group the version to read it at, once all have promised one.
+    func agreedVersions(of groups: [GroupID], _ context: CommandContext) async throws(QueryError) -> [Version] {
+        let questions = groups.map { Question($0, GroupRequest(.promiseReadVersion, collection: .system)) }
+        let promised = try await caller.ask(questions, context).replies().map { (reply) throws(QueryError) in
+            try PromiseReply(reply.body).promised()
+        }
+        return ReadVersions.agreed(from: promised, wallMilliseconds: clock.wallMilliseconds)
+    }
+
+    // MARK: - One node
+
+    /// How long a node may take. It answers or refuses much sooner; one that is gone does neither.
+    private static let jointReadNanoseconds: UInt64 = 1_000_000_000
+    /// Documents of an answer; what has more is read through cursors.
+    private static let jointDocumentsMax: Int64 = 1_000
+
+    /// - Parameter body: as for one group that has everything.
+    /// - Returns: nil when the body is too long to be a short query's.
+    func jointRequest(
+        _ operation: GroupOperation, _ body: Document, on groups: [GroupID], of descriptor: CollectionDescriptor
+    ) -> GroupRequest? {
+        guard body.byteCount <= options.argumentBytesAtOnce else { return nil }
+        var whole = ReadBody(body)
+        whole.batchSize = Self.jointDocumentsMax
+        return GroupRequest(
+            operation, collection: descriptor.id, epoch: descriptor.epoch, groups: groups, body: whole.document)
+    }
+
+    func jointQuestion(_ request: GroupRequest, at node: NodeID) -> Question {
+        // Any of the groups does: the node has the work done on the loop of the one that it is addressed to.
+        Question(request.groups[Int(caller.makeToken() % UInt64(request.groups.count))], request, at: node)
+    }
+
+    func jointStep(of context: CommandContext) -> CommandContext {
+        context.ending(by: clock.nanoseconds + Self.jointReadNanoseconds)
+    }
+
+    private func askJointly(
+        _ request: GroupRequest, at node: NodeID, _ context: CommandContext
+    ) async throws(QueryError) -> ([CursorStream], ReadRoute.Outcome) {
+        let question = jointQuestion(request, at: node)
+        let (documents, outcome) = try await caller.ask(question, jointStep(of: context)).jointOutcome()
+        return ([CursorStream(group: question.group, node: node, cursor: 0, buffer: documents[...])], outcome)
+    }
+}
+
+extension GroupResult {
+    /// What a node's answer to a joint read means.
+    ///
+    /// - Throws: the query's own errors, which the groups would give too.
+    func jointOutcome() throws(QueryError) -> (documents: [Document], ReadRoute.Outcome) {
+        switch self {
+        case .success(let reply): return (reply.documents, reply.isUnfinished ? .tooLong : .answered)
+        case .failure(.error(let error)): throw error
+        case .failure(.unavailable), .failure(.notLeader): return ([], .nodeFailed)
+        case .failure: return ([], .refused)
+        }
+    }
+}

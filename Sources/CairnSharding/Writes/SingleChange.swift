@@ -1,0 +1,107 @@
+import CairnBSON
+import CairnQuery
+
+/// A write to one document that its filter does not name by `_id`, in a collection of several chunks.
+///
+/// Every chunk is asked for a candidate, and the first is changed where it lives, by its `_id` and the filter together.
+/// When another client got there first, the search begins again.
+///
+/// A group carries a numbered statement out once, but a second try could find another document in another group. So a
+/// try that may be a second one claims the statement in all chunks first (``Claim``).
+struct SingleChange {
+    /// What one chunk is to do. `update`, `delete` and `findAndModify` each say it in their own words.
+    enum Step {
+        /// An earlier try was carried out there. The chunk would answer as it did then, and do nothing again.
+        case recall(ExecutedStatement)
+        /// Change the document that matches; with `record`, only the one that has exactly this `_id`.
+        case change(filter: Document, record: Value?)
+        /// Nothing matched: make the document whose `_id` the filter names.
+        case upsert(filter: Document)
+    }
+
+    let filter: Document
+    let sort: Document?
+    let hint: Value?
+    /// As the statement gives it.
+    let collation: Document?
+    let variables: Document?
+    /// What an upsert's document is made of; nil when it is no upsert.
+    let upsert: Value?
+    let stamp: SessionStamp
+    let statementID: Int32
+    var part: Int32 = 0
+
+    /// How often a search begins again because another client changed what it found.
+    static let racesMax = 100
+}
+
+extension Router {
+    /// Finds one document and has it changed, with the owners that `descriptor` names.
+    ///
+    /// - Parameters:
+    ///   - isRepeated: whether an earlier round ended with a stale map. A group may have carried the write out before
+    ///     it refused the repetition of a request whose answer was lost.
+    ///   - carryOut: has a chunk do a step under the try's number, and says whether that was the end of the write.
+    func change(
+        _ change: SingleChange, in descriptor: CollectionDescriptor, isRepeated: Bool, _ context: CommandContext,
+        carryOut: (SingleChange.Step, ChunkReference, _ attempt: UInt64?) async throws(QueryError) -> Bool
+    ) async throws(QueryError) {
+        var claim: Claim?
+        if context.session != nil || isRepeated || hasFormerWrites(descriptor) {
+            let (new, executed) = try await self.claim(
+                change.stamp, statementID: change.statementID, part: change.part, of: descriptor, context)
+            if let executed, try await carryOut(.recall(executed.result), executed.chunk, new.attempt) { return }
+            claim = new
+        }
+        let collation = try descriptor.collation(asGiven: change.collation)
+        var races = 0
+        while let (chunk, id) = try await firstMatch(
+            change, collation, in: descriptor, confirming: claim?.confirmations ?? [], context)
+        {
+            // Under a collation a filter for the `_id` could mean others that are equal to it.
+            let step: SingleChange.Step =
+                collation == nil
+                ? .change(filter: change.filter.and(id: id), record: nil) : .change(filter: change.filter, record: id)
+            if try await carryOut(step, chunk, claim?.attempt) { return }
+            races += 1
+            guard races < SingleChange.racesMax, clock.nanoseconds < context.deadline else {
+                throw QueryError(.writeConflict, "other writes were faster \(races) times")
+            }
+        }
+        guard let update = change.upsert else { return }
+        let id = try upsertID(filter: change.filter, update: update, variables: change.variables)
+        let chunk = Targeting.owner(of: id, in: descriptor)
+        _ = try await carryOut(.upsert(filter: change.filter.and(id: id)), chunk, claim?.attempt)
+    }
+
+    /// The first document that matches: in the order of the sort, else in that of `_id`, as far as each chunk goes by it.
+    private func firstMatch(
+        _ change: SingleChange, _ collation: Collation?, in descriptor: CollectionDescriptor,
+        confirming confirmations: [Question], _ context: CommandContext
+    ) async throws(QueryError) -> (chunk: ChunkReference, id: Value)? {
+        let targets = try await targets(for: change.filter, in: descriptor, collation, context)
+        let order: SortSpecification =
+            if let sort = change.sort, !sort.isEmpty { try .init(parsing: sort, collation: collation) } else {
+                try .byID
+            }
+        var body = FindBody(filter: change.filter, projection: change.sort == nil ? ["_id": 1] : nil, first: 1)
+        (body.sort, body.hint) = (change.sort, change.hint)
+        (body.collation, body.variables) = (change.collation, change.variables)
+        let questions = targets.questions(.find, body.document, of: descriptor)
+        let replies = try await caller.ask(questions + confirmations, context).replies()
+        var best: (chunk: ChunkReference, document: Document)?
+        for (chunk, reply) in zip(targets.chunks, replies) {
+            guard let document = reply.documents.first else { continue }
+            if let former = best, try order.compare(document, former.document) >= 0 { continue }
+            best = (chunk, document)
+        }
+        return best.flatMap { best in best.document["_id"].map { (best.chunk, $0) } }
+    }
+}
+
+extension SortSpecification {
+    /// The order of documents of which nobody asked an order.
+    static var byID: SortSpecification {
+        get throws(QueryError) { try SortSpecification(parsing: ["_id": 1], collation: nil) }
+    }
+}
