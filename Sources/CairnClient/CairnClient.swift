@@ -191,7 +191,7 @@ actor RoutingCore {
         }
         running += 1
         defer { ended() }
-        guard Router.handles(request.name) else {
+        guard request.declaration != nil else {
             return try await askNode(
                 command.removing("$db").appending("$db", .text(database)), timeout: timeout ?? .seconds(15))
         }

@@ -338,12 +338,17 @@ actor NodeLoop {
     ///
     /// `answer` is called once, on some loop of the node or where this was called.
     nonisolated func call(
-        _ bytes: ArraySlice<UInt8>, group: GroupID, among loops: [NodeLoop],
+        _ bytes: ArraySlice<UInt8>, group: GroupID, by principal: Principal, among loops: [NodeLoop],
         answer: @escaping @Sendable (GroupAnswer) -> Void
     ) {
         let request: GroupRequest
         do throws(ProtocolError) { request = try GroupRequest(decoding: bytes) } catch {
             return answer(.failure(.error(QueryError(.failedToParse, "the request cannot be read: \(error)"))))
+        }
+        do throws(QueryError) {
+            try principal.require(request.operation.access, for: "\(request.operation)")
+        } catch {
+            return answer(.failure(.error(error)))
         }
         let owner = loops[Int(group.rawValue) % loops.count]
         owner.onLoop {

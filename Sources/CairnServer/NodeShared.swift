@@ -78,14 +78,14 @@ final class OperationCounters: Sendable {
     private let getMore = Atomic(0)
     private let command = Atomic(0)
 
-    func count(_ name: String, documents: Int) {
-        switch name {
-        case "insert": insert.wrappingAdd(max(documents, 1), ordering: .relaxed)
-        case "update": update.wrappingAdd(max(documents, 1), ordering: .relaxed)
-        case "delete": delete.wrappingAdd(max(documents, 1), ordering: .relaxed)
-        case "find": query.wrappingAdd(1, ordering: .relaxed)
-        case "getMore": getMore.wrappingAdd(1, ordering: .relaxed)
-        default: command.wrappingAdd(1, ordering: .relaxed)
+    func count(_ kind: CommandSpecification.Kind, documents: Int) {
+        switch kind {
+        case .insert: insert.wrappingAdd(max(documents, 1), ordering: .relaxed)
+        case .update: update.wrappingAdd(max(documents, 1), ordering: .relaxed)
+        case .remove: delete.wrappingAdd(max(documents, 1), ordering: .relaxed)
+        case .query: query.wrappingAdd(1, ordering: .relaxed)
+        case .getmore: getMore.wrappingAdd(1, ordering: .relaxed)
+        case .command: command.wrappingAdd(1, ordering: .relaxed)
         }
     }
 

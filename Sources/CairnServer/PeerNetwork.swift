@@ -178,6 +178,6 @@ struct NodeInbox: PeerInbox {
         }
         let start = request.startIndex
         let group = (0..<4).reduce(UInt32(0)) { $0 | UInt32(request[start + $1]) << (8 * UInt32($1)) }
-        loops[0].call(request.dropFirst(4), group: GroupID(rawValue: group), among: loops, answer: answer)
+        loops[0].call(request.dropFirst(4), group: GroupID(rawValue: group), by: .node, among: loops, answer: answer)
     }
 }

@@ -83,9 +83,7 @@ public final class Router {
     public func idleCursors(host: String) -> [Document] { cursors.idleDocuments(host: host) }
 
     /// Whether ``run(_:)`` knows the command, so that the server's own table need not.
-    public static func handles(_ commandName: String) -> Bool {
-        commandNames.contains(spellings[commandName] ?? commandName)
-    }
+    public static func handles(_ commandName: String) -> Bool { RoutedCommand.named(commandName) != nil }
 
     /// Carries out a command and returns the whole reply: `ok: 1`, or `ok: 0` with MongoDB's code and a sentence.
     public func run(_ command: ClientCommand) async -> Document {
@@ -96,16 +94,17 @@ public final class Router {
         case nil: break
         }
         do throws(QueryError) {
-            let deadline = if let given = command.deadline { given } else { try deadline(of: command) }
-            command.context = CommandContext(
-                deadline: deadline, limit: command.body["maxTimeMS"]?.isTruthy == true ? deadline : nil,
-                session: command.session)
-            try Router.refuseTransactions(command)
+            guard let declaration = command.declaration else {
+                throw QueryError(.commandNotFound, "no such command: '\(command.name)'")
+            }
+            let specification = declaration.specification
+            command.context = try context(of: command, specification)
+            try Router.admit(command, specification)
             do throws(QueryError) {
-                return owned(try await dispatch(command), by: command)
-            } catch  where error.code == .commandNotSupportedOnView && Router.readsViews.contains(command.name) {
+                return owned(try await declaration.run(self, command), by: command)
+            } catch  where error.code == .commandNotSupportedOnView && specification.traits.contains(.readsViews) {
                 // What the router took for a collection has become a view: it knows now.
-                return owned(try await dispatch(command), by: command)
+                return owned(try await declaration.run(self, command), by: command)
             }
         } catch {
             return Router.reply(to: command, failingWith: error)
@@ -121,30 +120,33 @@ public final class Router {
         return reply
     }
 
+    private func context(
+        of command: ClientCommand, _ specification: CommandSpecification
+    ) throws(QueryError) -> CommandContext {
+        let deadline = if let given = command.deadline { given } else { try deadline(of: command, specification) }
+        let isLimited = command.body["maxTimeMS"]?.isTruthy == true
+        return CommandContext(deadline: deadline, limit: isLimited ? deadline : nil, session: command.session)
+    }
+
     /// When to give up a command that is about to begin.
-    private func deadline(of command: ClientCommand) throws(QueryError) -> UInt64 {
+    private func deadline(of command: ClientCommand, _ specification: CommandSpecification) throws(QueryError) -> UInt64
+    {
         let now = clock.nanoseconds
-        guard let limit = try command.body.count("maxTimeMS"), limit > 0, command.name != "getMore" else {
-            if Router.takesItsTime.contains(Router.spellings[command.name] ?? command.name) { return .max }
-            return now + options.commandNanoseconds
-                + UInt64(Router.statementCount(of: command)) * options.statementNanoseconds
+        if let limit = try command.body.count("maxTimeMS"), limit > 0, specification.timeLimit != .awaitsData {
+            return now &+ UInt64(limit) &* 1_000_000
         }
-        return now.addingReportingOverflow(
-            UInt64(clamping: limit).multipliedReportingOverflow(by: 1_000_000).partialValue
-        ).partialValue
+        guard specification.timeLimit == .usual else { return .max }
+        return now + options.commandNanoseconds + UInt64(command.statementCount) * options.statementNanoseconds
     }
 
-    private static func statementCount(of command: ClientCommand) -> Int {
-        let fields = ["insert": "documents", "update": "updates", "delete": "deletes"]
-        guard let field = fields[command.name] else { return 0 }
-        if let sequence = command.sequences.first(where: { $0.name == field }) { return sequence.documents.count }
-        return command.body[field]?.asArray?.count ?? 0
-    }
-
-    private static func refuseTransactions(_ command: ClientCommand) throws(QueryError) {
+    private static func admit(_ command: ClientCommand, _ specification: CommandSpecification) throws(QueryError) {
         if command.body["startTransaction"] != nil || command.body["autocommit"] != nil {
             throw QueryError(
                 .commandNotSupported, "transactions over several documents are not supported by this version of Cairn")
+        }
+        try specification.check(database: command.database)
+        if specification.effect == .writes, specification.collection(of: command.body) == Router.systemProfile {
+            throw QueryError(.invalidNamespace, "cannot write to '\(command.database).\(Router.systemProfile)'")
         }
     }
 
@@ -159,73 +161,6 @@ public final class Router {
     func makeObjectID() -> ObjectID {
         objectIDs.next(seconds: UInt32(truncatingIfNeeded: clock.wallMilliseconds / 1000))
     }
-}
-
-extension Router {
-    /// Every command that is answered by the groups' data or by the catalog.
-    private func dispatch(_ command: ClientCommand) async throws(QueryError) -> Document {
-        if let reply = try await answerFromMade(command) { return reply }
-        switch Router.spellings[command.name] ?? command.name {
-        case "insert": return try await insert(command)
-        case "update": return try await update(command)
-        case "delete": return try await delete(command)
-        case "bulkWrite": return try await bulkWrite(command)
-        case "findAndModify": return try await findAndModify(command)
-        case "find": return try await find(command)
-        case "getMore": return try await getMore(command)
-        case "killCursors": return try await killCursors(command)
-        case "count": return try await count(command)
-        case "distinct": return try await distinct(command)
-        case "aggregate": return try await aggregate(command)
-        case "explain": return try await explain(command)
-        case "create": return try await create(command)
-        case "drop": return try await drop(command)
-        case "dropDatabase": return try await dropDatabase(command)
-        case "convertToCapped": return try await convertToCapped(command)
-        case "cloneCollectionAsCapped": return try await cloneCollectionAsCapped(command)
-        case "renameCollection": return try await renameCollection(command)
-        case "shardCollection": return try await shardCollection(command)
-        case "enableSharding": return try enableSharding(command)
-        case "collMod": return try await collMod(command)
-        case "listCollections": return try await listCollections(command)
-        case "listDatabases": return try await listDatabases(command)
-        case "createIndexes": return try await createIndexes(command)
-        case "listIndexes": return try await listIndexes(command)
-        case "dropIndexes": return try await dropIndexes(command)
-        case "collStats": return try await collectionStatistics(command)
-        case "dataSize": return try await dataSize(command)
-        case "dbStats": return try await databaseStatistics(command)
-        case "validate": return try await validate(command)
-        case "planCacheClear": return try await clearPlanCaches(command)
-        case "planCacheListFilters": return try planFilters(command)
-        default: throw QueryError(.commandNotFound, "no such command: '\(command.name)'")
-        }
-    }
-
-    /// The commands that take a view for a collection.
-    private static let readsViews: Set<String> = ["find", "aggregate", "count", "distinct", "explain"]
-
-    /// Commands that go on for as long as there is something to read and somebody who waits for it. A group that does not answer is
-    /// given up after ``RouterOptions/commandNanoseconds`` all the same.
-    private static let takesItsTime: Set<String> = [
-        "find", "getMore", "count", "distinct", "aggregate", "explain", "validate", "collStats", "dbStats", "dataSize",
-        "bulkWrite", "listCollections", "listDatabases",
-    ]
-
-    private static let commandNames: Set<String> = [
-        "insert", "update", "delete", "findAndModify", "find", "getMore", "killCursors", "count",
-        "distinct", "aggregate", "explain", "create", "drop", "dropDatabase", "renameCollection", "collMod",
-        "listCollections", "listDatabases", "createIndexes", "listIndexes", "dropIndexes", "collStats",
-        "dbStats", "validate", "convertToCapped", "cloneCollectionAsCapped", "bulkWrite",
-        "dataSize", "shardCollection", "enableSharding", "planCacheClear", "planCacheListFilters",
-    ]
-
-    /// The second names that MongoDB has for commands.
-    private static let spellings = [
-        "findandmodify": "findAndModify", "deleteIndexes": "dropIndexes", "collstats": "collStats",
-        "dbstats": "dbStats", "datasize": "dataSize", "listdatabases": "listDatabases",
-        "shardcollection": "shardCollection", "enablesharding": "enableSharding",
-    ]
 }
 
 extension Router: GroupLeaders {

@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnQuery
+import CairnSharding
 import CairnWire
 import Testing
 
@@ -9,7 +10,7 @@ import Testing
     private func refusal(_ body: Document, sequences: [OpMsg.Sequence] = [], isStrict: Bool = false) -> QueryError? {
         let name = body.first!.name.string
         do throws(QueryError) {
-            try CommandFields.all[name]!.check(body, sequences, of: name, isStrict: isStrict)
+            try CommandTable()[BSONString(name)]!.fields.check(body, sequences, of: name, isStrict: isStrict)
             return nil
         } catch {
             return error
@@ -27,15 +28,17 @@ import Testing
 
     @Test func everyCommandDeclaresItsFields() {
         for command in CommandTable(includesTestCommands: true).commands {
-            let fields = command.fields
-            #expect(fields != nil, "\(command.name)")
-            #expect(fields?.fields.first?.name == command.name)
+            let fields = command.specification.fields
+            #expect(!fields.isEmpty, "\(command.name)")
+            #expect(fields.first?.name == command.name)
         }
     }
 
     @Test func noCommandDeclaresAGenericArgument() {
-        for (name, fields) in CommandFields.all {
-            for field in fields.fields { #expect(!GenericArguments.names.contains(BSONString(field.name)), "\(name)") }
+        for command in CommandTable(includesTestCommands: true).commands {
+            for field in command.specification.fields {
+                #expect(!GenericArguments.has(BSONString(field.name)), "\(command.name)")
+            }
         }
     }
 
@@ -56,7 +59,7 @@ import Testing
     }
 
     @Test func theOwnFieldMayBeSpeltInAnOlderWay() throws {
-        try CommandFields.all["findAndModify"]!.check(
+        try CommandTable()["findAndModify"]!.fields.check(
             ["findandmodify": "c", "remove": true], [], of: "findAndModify", isStrict: false)
     }
 

@@ -97,7 +97,7 @@ struct SupportedOperationsTests {
 
     private static func command(_ name: String) -> Support {
         if name == "mapReduce" { return .refused(code: ErrorCode.commandNotSupported.rawValue, "use aggregate") }
-        return CommandTable()[name] == nil ? .unknown(code: ErrorCode.commandNotFound.rawValue) : .supported
+        return CommandTable()[BSONString(name)] == nil ? .unknown(code: ErrorCode.commandNotFound.rawValue) : .supported
     }
 
     /// Operands of many shapes; a name whose parser takes one, or complains of its shape, is known.

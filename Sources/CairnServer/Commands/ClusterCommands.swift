@@ -7,13 +7,21 @@ import CairnSharding
 enum ClusterCommands {
     static var all: [Command] {
         [
-            .local("cairnLayout", "the nodes and groups of the cluster, for routing clients") { _, node in
+            .local(
+                CommandSpecification(
+                    [CommandField("cairnLayout")],
+                    help: "the nodes and groups of the cluster, for routing clients", effect: .reads, access: .anyUser)
+            ) { _, node in
                 var reply = DocumentBuilder()
                 reply.append(elementsOf: node.shared.layout.document)
                 reply.append("ok", 1.0)
                 return reply.finish()
             },
-            .local("cairnStatus", "how this node and its replicas are", status),
+            .local(
+                CommandSpecification(
+                    [CommandField("cairnStatus")],
+                    help: "how this node and its replicas are", effect: .reads, access: .cluster([.serverStatus])),
+                status),
         ] + KeyCommands.all
     }
 

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnSharding
 
 /// How often commands on each collection came over a loop, and how long they took.
 struct CollectionUses: Sendable {
@@ -9,15 +10,15 @@ struct CollectionUses: Sendable {
     enum Kind: Int, CaseIterable, Sendable {
         case queries, getmore, insert, update, remove, commands
 
-        init(command: String) {
+        init(_ kind: CommandSpecification.Kind) {
             self =
-                switch command {
-                case "find": .queries
-                case "getMore": .getmore
-                case "insert": .insert
-                case "update": .update
-                case "delete": .remove
-                default: .commands
+                switch kind {
+                case .query: .queries
+                case .getmore: .getmore
+                case .insert: .insert
+                case .update: .update
+                case .remove: .remove
+                case .command: .commands
                 }
         }
 

@@ -1,6 +1,7 @@
 import CairnBSON
 import CairnDatabase
 import CairnQuery
+import CairnSharding
 import CairnStorage
 import CairnWire
 import SystemPackage
@@ -15,9 +16,22 @@ enum DiagnosticCommands {
 
     static var all: [Command] {
         [
-            .local("ping", "answers") { _, _ in ["ok": .double(1)] },
-            .local("buildInfo", "describes this build") { _, _ in buildInfo },
-            .local("getCmdLineOpts", "how the node was started") { _, node in
+            .local(
+                CommandSpecification(
+                    [CommandField("ping")],
+                    help: "answers", effect: .reads, access: .anyone, traits: [.stable, .openFields])
+            ) { _, _ in ["ok": .double(1)] },
+            .local(
+                CommandSpecification(
+                    [CommandField("buildInfo")],
+                    help: "describes this build", effect: .reads, access: .anyone,
+                    traits: [.openFields, .transactional])
+            ) { _, _ in buildInfo },
+            .local(
+                CommandSpecification(
+                    [CommandField("getCmdLineOpts")],
+                    help: "how the node was started", effect: .reads, access: .cluster([.getCmdLineOpts]))
+            ) { _, node in
                 let configuration = node.shared.configuration
                 let client = configuration.address.client
                 return [
@@ -30,39 +44,82 @@ enum DiagnosticCommands {
                     "ok": .double(1),
                 ]
             },
-            .local("connectionStatus", "who is logged in on this connection") { invocation, _ in
+            .local(
+                CommandSpecification(
+                    [CommandField("connectionStatus"), CommandField("showPrivileges", .flag)],
+                    help: "who is logged in on this connection", effect: .reads, access: .anyone,
+                    traits: [.transactional])
+            ) { invocation, _ in
                 var information: Document = ["authenticatedUsers": [], "authenticatedUserRoles": []]
                 if invocation.body["showPrivileges"]?.isTruthy == true {
                     information.append("authenticatedUserPrivileges", [])
                 }
                 return ["authInfo": .document(information), "ok": .double(1)]
             },
-            .local("whatsmyuri", "the client's address as the node sees it") { invocation, _ in
+            .local(
+                CommandSpecification(
+                    [CommandField("whatsmyuri")],
+                    help: "the client's address as the node sees it", effect: .reads, access: .anyone)
+            ) { invocation, _ in
                 ["you": .string(BSONString(invocation.connection.remote)), "ok": .double(1)]
             },
-            .local("hostInfo", "the machine under the node", hostInfo),
-            .local("serverStatus", "counters of the node", serverStatus),
-            .local("listCommands", "lists the commands", listCommands),
-            .local("getLastError", "the outcome of the last write on this connection") { invocation, _ in
+            .local(
+                CommandSpecification(
+                    [CommandField("hostInfo")],
+                    help: "the machine under the node", effect: .reads, access: .cluster([.hostInfo])), hostInfo),
+            .local(
+                CommandSpecification(
+                    [CommandField("serverStatus")],
+                    help: "counters of the node", effect: .reads, access: .cluster([.serverStatus]),
+                    traits: [.openFields]), serverStatus),
+            .local(
+                CommandSpecification(
+                    [CommandField("listCommands")],
+                    help: "lists the commands", effect: .reads, access: .anyone), listCommands),
+            .local(
+                CommandSpecification(
+                    [
+                        CommandField("getLastError"), CommandField("w"), CommandField("j", .flag),
+                        CommandField("fsync", .flag), CommandField("wtimeout", .number),
+                    ],
+                    help: "the outcome of the last write on this connection", effect: .reads, access: .anyUser)
+            ) { invocation, _ in
                 [
                     "n": .int32(invocation.connection.lastWriteCount), "err": .null, "ok": .double(1),
                     "connectionId": .int32(Int32(truncatingIfNeeded: invocation.connection.id.rawValue)),
                 ]
             },
-            .local("fsync", "begins to write to tables what this node holds in memory") { invocation, node in
+            .local(
+                CommandSpecification(
+                    [CommandField("fsync"), CommandField("lock", .flag), CommandField("async", .flag)],
+                    help: "begins to write to tables what this node holds in memory", effect: .administers,
+                    access: .cluster([.fsync]))
+            ) { invocation, node in
                 guard invocation.body["lock"]?.isTruthy != true else {
                     throw QueryError(.commandNotSupported, "fsync with lock: writes cannot be held up")
                 }
                 for loop in node.siblings { await loop.requestFlush() }
                 return ["numFiles": .int32(Int32(node.siblings.count)), "ok": .double(1)]
             },
-            .local("mapReduce", "is refused: aggregate does its work") { _, _ in
+            .local(
+                CommandSpecification(
+                    [CommandField("mapReduce")],
+                    help: "is refused: aggregate does its work", effect: .reads, access: .collection([.find]),
+                    traits: [.openFields])
+            ) { _, _ in
                 throw QueryError(
                     .commandNotSupported,
                     "mapReduce is not supported: use aggregate, with $project for map, $group for reduce, and $merge "
                         + "or $out for out")
             },
-            .local("compact", "merges the tables in which this node has a collection", compact),
+            .local(
+                CommandSpecification(
+                    [
+                        CommandField("compact", .string), CommandField("force", .flag),
+                        CommandField("freeSpaceTargetMB", .number),
+                    ],
+                    help: "merges the tables in which this node has a collection", effect: .administers,
+                    access: .collection([.compact])), compact),
         ]
     }
 

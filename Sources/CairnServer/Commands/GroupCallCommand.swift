@@ -10,19 +10,39 @@ import CairnWire
 ///
 /// The bytes are those that nodes send each other, so a client of another version is refused by their format byte.
 enum GroupCallCommand {
-    static let name = "cairnGroupCall"
+    static var all: [Command] {
+        let specification = CommandSpecification(
+            [CommandField("cairnGroupCall"), CommandField("group")],
+            help: "carries a routing client's request to a replica of a group", effect: .writes, access: .anyUser,
+            traits: [.unprofiled])
+        return [Command(specification, .groupCall)]
+    }
 
-    static func begin(_ request: ClientRequest, on connection: ClientConnection, node: isolated NodeLoop) {
-        guard case .binary(let payload)? = request.body[name], let number = request.body["group"]?.int64Exactly,
-            let group = UInt32(exactly: number).map({ GroupID(rawValue: $0) })
-        else {
-            let reply = Router.errorReply(QueryError(.badValue, "\(name) takes binary data and the number of a group"))
-            return node.write(request.envelope.encode(reply, requestID: node.nextRequestID()), to: connection)
+    /// Admits the command as any other. The operation in it is admitted by its own ``GroupOperation/access``.
+    static func begin(
+        _ request: ClientRequest, as command: Command, checked: Result<GenericArguments, QueryError>?,
+        on connection: ClientConnection, node: isolated NodeLoop
+    ) {
+        do throws(QueryError) {
+            _ = try node.admit(request, as: command, checked: checked, on: connection)
+            guard case .binary(let payload)? = request.body.first?.value,
+                let group = request.body["group"]?.int64Exactly.flatMap({ UInt32(exactly: $0) })
+            else { throw QueryError(.badValue, "\(command.name) takes binary data and the number of a group") }
+            call(GroupID(group), payload.data, for: request, on: connection, node: node)
+        } catch {
+            node.write(
+                request.envelope.encode(Router.errorReply(error), requestID: node.nextRequestID()), to: connection)
         }
+    }
+
+    private static func call(
+        _ group: GroupID, _ bytes: ArraySlice<UInt8>, for request: ClientRequest, on connection: ClientConnection,
+        node: isolated NodeLoop
+    ) {
         let id = connection.id
         let loop = node
         let answerID = node.nextRequestID()
-        node.call(payload.data, group: group, among: node.siblings) { answer in
+        node.call(bytes, group: group, by: connection.principal, among: node.siblings) { answer in
             guard answer.byteCount > LargeMessages.byteCount else {
                 let bytes = encode(answer, to: request, numbered: answerID)
                 return loop.onLoop { loop in

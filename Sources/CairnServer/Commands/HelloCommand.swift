@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnQuery
+import CairnSharding
 import CairnWire
 
 /// `hello` and its older names: how a driver learns what it talks to. Every node answers as a router does, so a
@@ -10,8 +11,23 @@ import CairnWire
 enum HelloCommand {
     static var all: [Command] {
         [
-            .local("hello", "describes this node") { try await hello($0, $1, primaryField: "isWritablePrimary") },
-            .local("isMaster", "describes this node (the name that drivers open with)") {
+            .local(
+                CommandSpecification(
+                    [
+                        CommandField("hello"), CommandField("helloOk", .flag), CommandField("client", .object),
+                        CommandField("compression", .array), CommandField("topologyVersion", .object),
+                        CommandField("maxAwaitTimeMS", .number), CommandField("loadBalanced", .flag),
+                        CommandField("saslSupportedMechs"), CommandField("speculativeAuthenticate", .object),
+                    ],
+                    help: "describes this node", effect: .reads, access: .anyone,
+                    traits: [.stable, .openFields, .transactional, .unprofiled])
+            ) { try await hello($0, $1, primaryField: "isWritablePrimary") },
+            .local(
+                CommandSpecification(
+                    [CommandField("isMaster")],
+                    help: "describes this node (the name that drivers open with)", effect: .reads, access: .anyone,
+                    traits: [.openFields, .transactional, .unprofiled])
+            ) {
                 try await hello($0, $1, primaryField: "ismaster")
             },
         ]

@@ -1,17 +1,39 @@
 import CairnBSON
 import CairnQuery
+import CairnSharding
 
 /// What monitors and shells ask about users, logs and the use of collections.
 enum InventoryCommands {
     static var all: [Command] {
         [
-            .local("usersInfo", "lists users, of which there are none", usersInfo),
-            .local("getLog", "the last lines of the node's log", getLog),
-            .local("logRotate", "begins a new log file, where the node writes one") { _, _ in
+            .local(
+                CommandSpecification(
+                    [
+                        CommandField("usersInfo"), CommandField("showCredentials", .flag),
+                        CommandField("showPrivileges", .flag), CommandField("showAuthenticationRestrictions", .flag),
+                        CommandField("showCustomData", .flag), CommandField("filter", .object),
+                    ],
+                    help: "lists users, of which there are none", effect: .reads, access: .database([.viewUser])),
+                usersInfo),
+            .local(
+                CommandSpecification(
+                    [CommandField("getLog", .string)],
+                    help: "the last lines of the node's log", effect: .reads, access: .cluster([.getLog]),
+                    traits: [.adminOnly]), getLog),
+            .local(
+                CommandSpecification(
+                    [CommandField("logRotate")],
+                    help: "begins a new log file, where the node writes one", effect: .administers,
+                    access: .cluster([.logRotate]))
+            ) { _, _ in
                 // The node writes to standard error, and whoever collects that decides about files.
                 ["ok": .double(1)]
             },
-            .local("top", "how often, and for how long, collections were used over this node", top),
+            .local(
+                CommandSpecification(
+                    [CommandField("top")],
+                    help: "how often, and for how long, collections were used over this node", effect: .reads,
+                    access: .cluster([.top]), traits: [.adminOnly]), top),
         ]
     }
 
@@ -35,7 +57,6 @@ enum InventoryCommands {
     }
 
     private static func getLog(_ invocation: Invocation, _ node: isolated NodeLoop) throws -> Document {
-        try requireAdmin(invocation)
         let log = NodeLog.current.lines
         switch invocation.argument?.stringValue {
         case "*"?: return ["names": ["global", "startupWarnings"], "ok": .double(1)]
@@ -50,7 +71,6 @@ enum InventoryCommands {
     }
 
     private static func top(_ invocation: Invocation, _ node: isolated NodeLoop) async throws -> Document {
-        try requireAdmin(invocation)
         var uses = CollectionUses()
         for loop in node.siblings { uses.add(await loop.collectionUses) }
         var totals: Document = ["note": "all times in microseconds"]
@@ -58,9 +78,4 @@ enum InventoryCommands {
         return ["totals": .document(totals), "ok": .double(1)]
     }
 
-    private static func requireAdmin(_ invocation: Invocation) throws(QueryError) {
-        guard invocation.database == "admin" else {
-            throw QueryError(.unauthorized, "\(invocation.name) may only be run against the admin database.")
-        }
-    }
 }

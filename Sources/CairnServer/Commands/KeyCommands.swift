@@ -2,14 +2,23 @@ import CairnBSON
 import CairnFiles
 import CairnQuery
 import CairnReplication
+import CairnSharding
 import CairnStorage
 
 /// What `cairn key` asks a node about its data keys. No reply has a key in it, only ids.
 enum KeyCommands {
     static var all: [Command] {
         [
-            .local("cairnRotateKey", "gives this node a new data key", rotate),
-            .local("cairnDataKeys", "the data keys of this node, and what is under them", list),
+            .local(
+                CommandSpecification(
+                    [CommandField("cairnRotateKey"), CommandField("rewrite", .bool)],
+                    help: "gives this node a new data key", effect: .administers, access: .cluster([.setParameter])),
+                rotate),
+            .local(
+                CommandSpecification(
+                    [CommandField("cairnDataKeys")],
+                    help: "the data keys of this node, and what is under them", effect: .reads,
+                    access: .cluster([.getParameter])), list),
         ]
     }
 

@@ -8,13 +8,26 @@ import CairnSharding
 enum NodeCommands {
     static var all: [Command] {
         [
-            .local("cairnAddNode", "takes a node into the cluster: {client, peer, http}") { invocation, node in
+            .local(
+                CommandSpecification(
+                    [
+                        CommandField("cairnAddNode"), CommandField("client", .string), CommandField("peer", .string),
+                        CommandField("http", .string),
+                    ],
+                    help: "takes a node into the cluster: {client, peer, http}", effect: .administers,
+                    access: .cluster([.addShard]))
+            ) { invocation, node in
                 let change = LayoutChange.add(
                     clientAddress: try address("client", invocation), peerAddress: try address("peer", invocation),
                     httpAddress: try address("http", invocation), isAwaited: true)
                 return try await node.welcome(at: try address("peer", invocation), by: change)
             },
-            .local("cairnRejoinNode", "gives {node}, which has lost its disk, a new number") { invocation, node in
+            .local(
+                CommandSpecification(
+                    [CommandField("cairnRejoinNode"), CommandField("node", .number)],
+                    help: "gives {node}, which has lost its disk, a new number", effect: .administers,
+                    access: .cluster([.addShard]))
+            ) { invocation, node in
                 let id = try number("node", invocation)
                 let asked = node.clock.nanoseconds
                 node.peers?.ping()
@@ -24,33 +37,63 @@ enum NodeCommands {
                 }
                 return try await node.welcome(at: node.shared.layout.node(id)?.peerAddress, by: .renew(id))
             },
-            change("cairnSetReplicas", "gives every group so many {replicas}") { invocation in
+            change(
+                CommandSpecification(
+                    [CommandField("cairnSetReplicas"), CommandField("replicas", .number)],
+                    help: "gives every group so many {replicas}", effect: .administers,
+                    access: .cluster([.addShard, .removeShard]))
+            ) { invocation in
                 guard let count = invocation.body["replicas"]?.intExactly else {
                     throw QueryError(.badValue, "cairnSetReplicas needs 'replicas', a number")
                 }
                 return .replicas(count)
             },
-            change("cairnDrainNode", "moves all replicas of {node} away") { .drain(try number("node", $0)) },
-            change("cairnActivateNode", "gives a drained {node} replicas again") {
+            change(
+                CommandSpecification(
+                    [CommandField("cairnDrainNode"), CommandField("node", .number)],
+                    help: "moves all replicas of {node} away", effect: .administers, access: .cluster([.removeShard]))
+            ) { .drain(try number("node", $0)) },
+            change(
+                CommandSpecification(
+                    [CommandField("cairnActivateNode"), CommandField("node", .number)],
+                    help: "gives a drained {node} replicas again", effect: .administers, access: .cluster([.addShard]))
+            ) {
                 .activate(try number("node", $0))
             },
-            change("cairnReplaceNode", "moves all replicas of {node} to the node {with}") {
+            change(
+                CommandSpecification(
+                    [CommandField("cairnReplaceNode"), CommandField("node", .number), CommandField("with", .number)],
+                    help: "moves all replicas of {node} to the node {with}", effect: .administers,
+                    access: .cluster([.addShard, .removeShard]))
+            ) {
                 .replace(try number("node", $0), with: try number("with", $0))
             },
-            change("cairnMoveLeader", "has {node} lead {group}") { invocation in
+            change(
+                CommandSpecification(
+                    [CommandField("cairnMoveLeader"), CommandField("node", .number), CommandField("group", .number)],
+                    help: "has {node} lead {group}", effect: .administers, access: .cluster([.moveChunk]))
+            ) { invocation in
                 guard let group = invocation.body["group"]?.int64Exactly.flatMap({ UInt32(exactly: $0) }) else {
                     throw QueryError(.badValue, "cairnMoveLeader needs 'group', the number of a group")
                 }
                 return .lead(GroupID(rawValue: group), try number("node", invocation))
             },
-            .local("cairnRemoveNode", "forgets {node}, which must be empty") { invocation, node in
+            .local(
+                CommandSpecification(
+                    [CommandField("cairnRemoveNode"), CommandField("node", .number)],
+                    help: "forgets {node}, which must be empty", effect: .administers, access: .cluster([.removeShard]))
+            ) { invocation, node in
                 let id = try number("node", invocation)
                 let layout = try await node.changeLayout { router, deadline throws(QueryError) in
                     try await router.removeNode(id, deadline: deadline)
                 }
                 return ["layout": .document(layout.document), "ok": .double(1)]
             },
-            .local("cairnNodeGroups", "the groups of which {node} holds a replica") { invocation, node in
+            .local(
+                CommandSpecification(
+                    [CommandField("cairnNodeGroups"), CommandField("node", .number)],
+                    help: "the groups of which {node} holds a replica", effect: .reads, access: .cluster([.listShards]))
+            ) { invocation, node in
                 guard let router = node.router else { throw QueryError(.shutdownInProgress, "the node is starting") }
                 let groups = try await router.groups(
                     on: try number("node", invocation), deadline: node.clock.nanoseconds + 10_000_000_000)
@@ -60,9 +103,9 @@ enum NodeCommands {
     }
 
     private static func change(
-        _ name: String, _ help: String, _ make: @escaping @Sendable (Invocation) throws -> LayoutChange
+        _ specification: CommandSpecification, _ make: @escaping @Sendable (Invocation) throws -> LayoutChange
     ) -> Command {
-        .local(name, help) { invocation, node in
+        .local(specification) { invocation, node in
             let change = try make(invocation)
             let layout = try await node.changeLayout { router, deadline throws(QueryError) in
                 try await router.changeLayout(change, deadline: deadline)

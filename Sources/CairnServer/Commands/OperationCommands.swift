@@ -8,8 +8,16 @@ import NIOCore
 enum OperationCommands {
     static var all: [Command] {
         [
-            .local("currentOp", "lists the operations that run on this node", currentOp),
-            .local("killOp", "stops an operation by its number") { invocation, node in
+            .local(
+                CommandSpecification(
+                    [CommandField("currentOp")],
+                    help: "lists the operations that run on this node", effect: .reads, access: .cluster([.inprog]),
+                    traits: [.openFields]), currentOp),
+            .local(
+                CommandSpecification(
+                    [CommandField("killOp"), CommandField("op", .number)],
+                    help: "stops an operation by its number", effect: .administers, access: .cluster([.killop]))
+            ) { invocation, node in
                 guard let number = invocation.body["op"]?.int64Exactly else {
                     throw QueryError(.badValue, "killOp takes the operation's number in 'op'")
                 }
@@ -24,7 +32,7 @@ enum OperationCommands {
         var conditions = DocumentBuilder()
         for element in invocation.body.dropFirst()
         where !["$all", "$ownOps", "$truncateOps"].contains(element.name.string)
-            && !GenericArguments.names.contains(element.name)
+            && !GenericArguments.has(element.name)
         {
             conditions.append(element: element)
         }
@@ -66,17 +74,17 @@ extension NodeLoop {
         builder.append("currentOpTime", Date().ISO8601Format())
         guard let operation = connection.current else { return builder.finish() }
         let running = (NIODeadline.now() - operation.startedAt).nanoseconds
-        let command = shared.commands[operation.name]?.name ?? operation.name
+        let request = operation.request
         builder.append("opid", operation.number)
-        if let session = operation.command["lsid"] { builder.append("lsid", session) }
+        if let session = request.body["lsid"] { builder.append("lsid", session) }
         builder.append("secs_running", running / 1_000_000_000)
         builder.append("microsecs_running", running / 1_000)
-        builder.append("op", OperationRecord.kind(of: command))
-        let collection: String = operation.command.first?.value.stringValue ?? "$cmd"
-        builder.append("ns", "\(operation.database).\(collection)")
-        builder.append("command", operation.command)
-        if command == "createIndexes",
-            let build = router?.indexBuilds.builds(on: "\(operation.database).\(collection)").first
+        builder.append("op", (request.command?.specification.kind ?? .command).rawValue)
+        let collection: String = request.body.first?.value.stringValue ?? "$cmd"
+        builder.append("ns", "\(request.database).\(collection)")
+        builder.append("command", request.body)
+        if request.command?.name == "createIndexes",
+            let build = router?.indexBuilds.builds(on: "\(request.database).\(collection)").first
         {
             let percent = build.total > 0 ? build.done * 100 / build.total : 0
             let message = "Index Build: scanning collection"

@@ -6,7 +6,15 @@ import CairnSharding
 enum ProfileCommand {
     static var all: [Command] {
         [
-            .local("profile", "sets or reads what this node writes down of a database's operations") {
+            .local(
+                CommandSpecification(
+                    [
+                        CommandField("profile", .number), CommandField("slowms", .number),
+                        CommandField("sampleRate", .number), CommandField("filter"),
+                    ],
+                    help: "sets or reads what this node writes down of a database's operations", effect: .administers,
+                    access: .database([.enableProfiler]), traits: [.unprofiled])
+            ) {
                 try profile($0, $1)
             }
         ]

@@ -59,13 +59,20 @@ enum ServerParameters {
 
     static var commands: [Command] {
         [
-            .local("getParameter", "reads parameters of the node", get),
-            .local("setParameter", "changes a parameter of the node while it runs", set),
+            .local(
+                CommandSpecification(
+                    [CommandField("getParameter")],
+                    help: "reads parameters of the node", effect: .reads, access: .cluster([.getParameter]),
+                    traits: [.openFields, .adminOnly]), get),
+            .local(
+                CommandSpecification(
+                    [CommandField("setParameter")],
+                    help: "changes a parameter of the node while it runs", effect: .administers,
+                    access: .cluster([.setParameter]), traits: [.openFields, .adminOnly]), set),
         ]
     }
 
     private static func get(_ invocation: Invocation, _ node: isolated NodeLoop) throws -> Document {
-        try requireAdmin(invocation)
         var wantsAll = invocation.argument?.stringValue == "*"
         var showsDetails = false
         if case .document(let options)? = invocation.argument {
@@ -101,8 +108,7 @@ enum ServerParameters {
     }
 
     private static func set(_ invocation: Invocation, _ node: isolated NodeLoop) async throws -> Document {
-        try requireAdmin(invocation)
-        let given = invocation.body.dropFirst().filter { !GenericArguments.names.contains($0.name) }
+        let given = invocation.body.dropFirst().filter { !GenericArguments.has($0.name) }
         guard !given.isEmpty else {
             throw QueryError(.invalidOptions, "no option found to set, use help:true to see options ")
         }
@@ -122,12 +128,6 @@ enum ServerParameters {
         let was = changes[0].parameter.read(node)
         for change in changes { try await change.parameter.write?(change.value, node) }
         return ["was": was, "ok": .double(1)]
-    }
-
-    private static func requireAdmin(_ invocation: Invocation) throws(QueryError) {
-        guard invocation.database == "admin" else {
-            throw QueryError(.unauthorized, "\(invocation.name) may only be run against the admin database.")
-        }
     }
 
     private static func whole(

@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnQuery
+import CairnSharding
 
 /// Logical sessions: an id that the client chooses or is given. What a session has written stands with the data that it
 /// changed, so starting one costs nothing. Ending one ends what runs in it and closes its cursors, on the node that is
@@ -7,29 +8,49 @@ import CairnQuery
 enum SessionCommands {
     static var all: [Command] {
         [
-            .local("startSession", "makes a session id") { _, node in
+            .local(
+                CommandSpecification(
+                    [CommandField("startSession")],
+                    help: "makes a session id", effect: .administers, access: .anyUser)
+            ) { _, node in
                 [
                     "id": ["id": .binary(Binary(node.randomUUID(), subtype: .uuid))],
                     "timeoutMinutes": .int32(30), "ok": .double(1),
                 ]
             },
-            .local("endSessions", "ends sessions, with what runs in them and their cursors") { invocation, node in
+            .local(
+                CommandSpecification(
+                    [CommandField("endSessions", .array)],
+                    help: "ends sessions, with what runs in them and their cursors", effect: .administers,
+                    access: .anyUser, traits: [.stable])
+            ) { invocation, node in
                 try await end(try sessions(invocation), invocation, node)
             },
-            .local("refreshSessions", "keeps sessions alive, and their cursors") { invocation, node in
+            .local(
+                CommandSpecification(
+                    [CommandField("refreshSessions", .array)],
+                    help: "keeps sessions alive, and their cursors", effect: .administers, access: .anyUser,
+                    traits: [.stable])
+            ) { invocation, node in
                 let ids = try sessions(invocation)
                 for loop in node.siblings { await loop.noteUse(ofSessions: ids) }
                 return ["ok": .double(1)]
             },
             .local(
-                "killSessions",
-                "ends sessions, with what runs in them and their cursors; all of them when none is named"
+                CommandSpecification(
+                    [CommandField("killSessions", .array)],
+                    help: "ends sessions, with what runs in them and their cursors; all of them when none is named",
+                    effect: .administers, access: .anyUser)
             ) {
                 invocation, node in
                 let ids = try sessions(invocation)
                 return try await end(ids.isEmpty ? nil : ids, invocation, node)
             },
-            .local("killAllSessions", "ends the sessions of some users, or of all", killAll),
+            .local(
+                CommandSpecification(
+                    [CommandField("killAllSessions", .array)],
+                    help: "ends the sessions of some users, or of all", effect: .administers,
+                    access: .cluster([.killAnySession])), killAll),
         ]
     }
 

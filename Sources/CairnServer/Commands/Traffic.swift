@@ -12,23 +12,23 @@ struct Traffic: Sendable {
     private(set) var deleted = 0
     private(set) var returned = 0
 
-    mutating func note(_ reply: Document, to command: String) {
+    mutating func note(_ reply: Document, _ tally: CommandSpecification.Tally) {
         func count(_ name: String) -> Int { reply[name]?.intExactly ?? 0 }
         guard let first = reply.first else { return }
         if first.isNamed("ok"), !first.value.isTruthy { errors += 1 }
-        switch command {
-        case "find", "getMore", "aggregate": returned += first.value.asDocument?.first?.value.asArray?.count ?? 0
-        case "insert": inserted += count("n")
-        case "update": updated += count("nModified")
-        case "delete": deleted += count("n")
-        case "bulkWrite":
+        switch tally {
+        case .cursor: returned += first.value.asDocument?.first?.value.asArray?.count ?? 0
+        case .inserted: inserted += count("n")
+        case .modified: updated += count("nModified")
+        case .deleted: deleted += count("n")
+        case .bulkCounts:
             inserted += count("nInserted")
             updated += count("nModified")
             deleted += count("nDeleted")
-        case "findAndModify":
+        case .lastErrorObject:
             guard let last = reply["lastErrorObject"]?.asDocument, last["n"]?.isTruthy == true else { return }
             if last.contains("updatedExisting") { updated += 1 } else { deleted += 1 }
-        default: break
+        case .none: break
         }
     }
 }

@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnQuery
+import CairnSharding
 import Synchronization
 
 /// The fail points of a node that runs for tests. Without a fail point that is on, a command pays one load.
@@ -52,11 +53,12 @@ final class FailPointTable: Sendable {
 enum FailPointCommand {
     static var all: [Command] {
         [
-            .local("configureFailPoint", "sets a fail point, for tests") { invocation, node in
-                guard invocation.database == "admin" else {
-                    throw QueryError(
-                        .unauthorized, "configureFailPoint may only be run against the admin database.")
-                }
+            .local(
+                CommandSpecification(
+                    [CommandField("configureFailPoint", .string), CommandField("mode"), CommandField("data", .object)],
+                    help: "sets a fail point, for tests", effect: .administers, access: .cluster([.setParameter]),
+                    traits: [.adminOnly])
+            ) { invocation, node in
                 guard case .string(let name)? = invocation.argument else {
                     throw QueryError(.typeMismatch, "configureFailPoint takes the name of a fail point")
                 }

@@ -28,26 +28,26 @@ extension NodeLoop {
         on connection: ClientConnection
     ) async {
         let elapsed = (NIODeadline.now() - start).nanoseconds
-        if command.isRouted, case let namespace = request.recordedNamespace(command.name), !namespace.hasSuffix("$cmd")
-        {
-            collectionUses.note(namespace, .init(command: command.name), microseconds: elapsed / 1_000)
+        let specification = command.specification
+        if command.isRouted, let collection = specification.collection(of: request.body) {
+            collectionUses.note(
+                "\(request.database).\(collection)", .init(specification.kind), microseconds: elapsed / 1_000)
         }
         guard let interest = shared.profiler.interest(in: request.database, nanoseconds: elapsed),
-            // It waits on purpose, or is no use of the database.
-            !["hello", "isMaster", "profile"].contains(command.name)
+            !specification.traits.contains(.unprofiled)
         else { return }
         // When everything is slow, asking for plans must not make it slower.
         // Nor must a long answer stay in memory for it while others are under way.
         let isLong = reply.byteCount > LargeMessages.byteCount
         let asksForPlan = interest.isRecorded || !isLong && planQuestions.admit(now: clock.nanoseconds)
         let record = OperationRecord.make(
-            request, command: command.name, reply: reply, on: connection, milliseconds: elapsed / 1_000_000,
+            request, specification, reply: reply, on: connection, milliseconds: elapsed / 1_000_000,
             endedAt: clock.wallMilliseconds, planSummary: asksForPlan ? await planSummary(of: request, command) : nil)
         guard shared.profiler.add(record, of: request.database, interest) else { return }
         shared.logger.info(
             "slow operation",
             metadata: [
-                "ns": "\(request.recordedNamespace(command.name))", "durationMillis": "\(elapsed / 1_000_000)",
+                "ns": "\(request.recordedNamespace(specification))", "durationMillis": "\(elapsed / 1_000_000)",
                 "planSummary": "\(record["planSummary"]?.stringValue ?? "-")",
                 "command":
                     "\(ExtendedJSON.beginning(of: record["command"]?.asDocument ?? Document(), bytesMax: 2_000))",
@@ -57,7 +57,7 @@ extension NodeLoop {
 
     /// How the groups would find the documents of such a command now, which is as they did unless an index came or went meanwhile.
     private func planSummary(of request: ClientRequest, _ command: Command) async -> String? {
-        guard ["find", "aggregate", "count", "distinct", "findAndModify", "update", "delete"].contains(command.name),
+        guard command.specification.traits.contains(.planned),
             request.body.byteCount <= OperationRecord.plannedBytesMax, let namespace = request.namespace, let router,
             // Documents that are made when they are asked for are not found by a plan.
             request.database != "config", !namespace.hasSuffix(".system.profile")

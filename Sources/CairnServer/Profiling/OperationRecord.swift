@@ -9,16 +9,14 @@ enum OperationRecord {
     /// Bytes of a command beyond which nobody is asked how its documents were found: to plan for so many arguments takes long.
     static let plannedBytesMax = 256 << 10
 
-    /// - Parameters:
-    ///   - command: the command's own name, whatever spelling the client used.
-    ///   - planSummary: how the documents were found, where that is known.
+    /// - Parameter planSummary: how the documents were found, where that is known.
     static func make(
-        _ request: ClientRequest, command: String, reply: Document, on connection: ClientConnection,
+        _ request: ClientRequest, _ command: CommandSpecification, reply: Document, on connection: ClientConnection,
         milliseconds: Int64,
         endedAt: Int64, planSummary: String?
     ) -> Document {
         var record = DocumentBuilder()
-        record.append("op", kind(of: command))
+        record.append("op", command.kind.rawValue)
         record.append("ns", request.recordedNamespace(command))
         record.append("command", shown(request, command))
         let cursor = reply["cursor"]?.asDocument
@@ -43,28 +41,17 @@ enum OperationRecord {
         return record.finish()
     }
 
-    /// What the profiler calls the command.
-    static func kind(of command: String) -> String {
-        switch command {
-        case "find": "query"
-        case "insert", "update": command
-        case "delete": "remove"
-        case "getMore": "getmore"
-        default: "command"
-        }
-    }
-
     private static func appendCounts(
-        _ command: String, _ reply: Document, _ cursor: Document?, to record: inout DocumentBuilder
+        _ command: CommandSpecification, _ reply: Document, _ cursor: Document?, to record: inout DocumentBuilder
     ) {
         if let batch = (cursor?["firstBatch"] ?? cursor?["nextBatch"])?.asArray {
             record.append("nreturned", Int32(clamping: batch.reduce(0) { count, _ in count + 1 }))
         }
         guard let count = reply["n"] else { return }
-        switch command {
-        case "insert": record.append("ninserted", count)
-        case "delete": record.append("ndeleted", count)
-        case "update":
+        switch command.kind {
+        case .insert: record.append("ninserted", count)
+        case .remove: record.append("ndeleted", count)
+        case .update:
             record.append("nMatched", count)
             record.append("nModified", reply["nModified"] ?? 0)
             if let upserted = reply["upserted"]?.asArray {
@@ -75,15 +62,15 @@ enum OperationRecord {
     }
 
     /// The command without what would fill a profile. A write of one statement is shown as that statement, as MongoDB does.
-    private static func shown(_ request: ClientRequest, _ command: String) -> Document {
+    private static func shown(_ request: ClientRequest, _ command: CommandSpecification) -> Document {
         var body = request.body
         for sequence in request.sequences {
             let bytes = sequence.documents.reduce(0) { $0 + $1.byteCount }
             guard bytes + body.byteCount <= commandBytesMax else { continue }
             body.append(sequence.name, .array(BSONArray(sequence.documents.map { .document($0) })))
         }
-        if command == "update" || command == "delete",
-            let statements = body[command + "s"]?.asArray, let only = statements[0]?.asDocument, statements[1] == nil
+        if command.kind == .update || command.kind == .remove, let field = command.statementsField,
+            let statements = body[field]?.asArray, let only = statements[0]?.asDocument, statements[1] == nil
         {
             body = body["comment"].map { only.appending("comment", $0) } ?? only
         }
@@ -96,12 +83,8 @@ enum OperationRecord {
 
 extension ClientRequest {
     /// `database.collection`, or `database.$cmd` for a command that is about no collection.
-    func recordedNamespace(_ command: String) -> String {
-        if command == "getMore", let collection = body["collection"]?.stringValue { return "\(database).\(collection)" }
-        if command == "explain", let inner = body.first?.value.asDocument?.first?.value.stringValue {
-            return "\(database).\(inner)"
-        }
-        return namespace ?? "\(database).$cmd"
+    func recordedNamespace(_ command: CommandSpecification) -> String {
+        "\(database).\(command.collection(of: body) ?? "$cmd")"
     }
 }
 

@@ -22,6 +22,7 @@ final class ClientConnection {
 
     let id: ConnectionID
     let channel: any Channel
+    let principal = Principal.client
     /// Messages that came while an earlier one was being answered: answers keep the order of requests.
     private(set) var waiting: Deque<ArraySlice<UInt8>> = []
     private var waitingBytes = 0
@@ -66,9 +67,7 @@ final class ClientConnection {
     /// A command that is being carried out.
     struct Operation {
         let number: Int32
-        let name: String
-        let database: String
-        let command: Document
+        let request: ClientRequest
         let startedAt: NIODeadline
     }
 

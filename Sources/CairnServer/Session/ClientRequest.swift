@@ -5,7 +5,10 @@ import CairnWire
 /// A client's message, taken out of whichever envelope it came in. An object, because it goes through many hands and
 /// each copy of a value would count references to all that is in it.
 final class ClientRequest: Sendable {
+    /// As the client spells it.
     let name: String
+    /// Nil when there is none of that name.
+    let command: Command?
     let database: String
     let body: Document
     let sequences: [OpMsg.Sequence]
@@ -17,7 +20,9 @@ final class ClientRequest: Sendable {
     ///   - bytes: the message, unpacked.
     ///   - envelope: what was read of it before.
     /// - Throws: ``WireError``; after any but `document` the connection is of no use.
-    fileprivate init(parsing bytes: ArraySlice<UInt8>, in envelope: ClientEnvelope) throws(WireError) {
+    fileprivate init(parsing bytes: ArraySlice<UInt8>, in envelope: ClientEnvelope, _ commands: CommandTable)
+        throws(WireError)
+    {
         self.envelope = envelope
         if envelope.isQuery {
             let query = try OpQuery(parsing: bytes)
@@ -36,12 +41,15 @@ final class ClientRequest: Sendable {
             sequences = message.sequences
             database = body["$db"]?.stringValue ?? "admin"
         }
-        name = body.first(where: { _ in true }).map { $0.name.string } ?? ""
+        let first = body.first?.name ?? ""
+        name = first.string
+        command = commands[first]
     }
 
     /// The same request with another body.
     init(_ other: ClientRequest, body: Document) {
         name = other.name
+        command = other.command
         database = other.database
         sequences = other.sequences
         unreadable = other.unreadable
@@ -57,7 +65,7 @@ enum ClientMessage: Sendable {
     indirect case invalid(ClientEnvelope, BSONError)
 
     /// - Throws: ``WireError``, after which the connection is of no use.
-    init(parsing bytes: ArraySlice<UInt8>) throws(WireError) {
+    init(parsing bytes: ArraySlice<UInt8>, _ commands: CommandTable) throws(WireError) {
         var bytes = bytes
         var compressor: Compressor?
         var header = try MessageHeader(parsing: bytes)
@@ -68,7 +76,7 @@ enum ClientMessage: Sendable {
             header = try MessageHeader(parsing: bytes)
         }
         let envelope = try ClientEnvelope(parsing: bytes, header, compressor: compressor)
-        do throws(WireError) { self = .request(try ClientRequest(parsing: bytes, in: envelope)) } catch {
+        do throws(WireError) { self = .request(try ClientRequest(parsing: bytes, in: envelope, commands)) } catch {
             guard case .document(let problem) = error else { throw error }
             self = .invalid(envelope, problem)
         }

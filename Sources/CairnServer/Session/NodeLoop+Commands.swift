@@ -11,14 +11,14 @@ extension NodeLoop {
     func run(
         _ request: ClientRequest, checked: Result<GenericArguments, QueryError>? = nil, on connection: ClientConnection
     ) async -> Document? {
-        guard let command = shared.commands[request.name] else {
+        guard let command = request.command else {
             return Router.errorReply(QueryError(.commandNotFound, "no such command: '\(request.name)'"))
         }
         shared.counters.count(
-            command.name, documents: request.sequences.first?.documents.count ?? 1)
+            command.specification.kind, documents: request.sequences.first?.documents.count ?? 1)
         let generic: GenericArguments
         do throws(QueryError) {
-            generic = if let checked { try checked.get() } else { try request.check(as: command) }
+            generic = try admit(request, as: command, checked: checked, on: connection)
         } catch {
             return Router.errorReply(error)
         }
@@ -49,15 +49,28 @@ extension NodeLoop {
         return reply
     }
 
+    /// The one door: no request of the client port is carried out unless it has passed here.
+    ///
+    /// - Parameter checked: what ``ClientRequest/check(as:)`` says, if it was asked before.
+    func admit(
+        _ request: ClientRequest, as command: Command, checked: Result<GenericArguments, QueryError>?,
+        on connection: ClientConnection
+    ) throws(QueryError) -> GenericArguments {
+        let generic = if let checked { try checked.get() } else { try request.check(as: command) }
+        try connection.principal.require(command.specification.access, for: command.name)
+        return generic
+    }
+
     private func carryOut(
         _ command: Command, _ request: ClientRequest, on connection: ClientConnection
     ) async -> Document {
         switch command.action {
-        case .routed:
+        case .groupCall: preconditionFailure("a call of a group waits in no task")
+        case .routed(let declaration):
             var routed: ClientCommand
             do throws(QueryError) {
                 routed = try ClientCommand(
-                    body: request.body, sequences: request.sequences.map { ($0.name, $0.documents) })
+                    declaration, body: request.body, sequences: request.sequences.map { ($0.name, $0.documents) })
             } catch {
                 return Router.errorReply(error)
             }
@@ -69,7 +82,10 @@ extension NodeLoop {
             let invocation = Invocation(
                 name: command.name, database: request.database, body: request.body, sequences: request.sequences,
                 connection: connection)
-            do { return try await action(invocation, self) } catch let error as QueryError {
+            do {
+                try command.specification.check(database: request.database)
+                return try await action(invocation, self)
+            } catch let error as QueryError {
                 return Router.errorReply(error)
             } catch {
                 return Router.errorReply(QueryError(.internalError, "\(error)"))
@@ -82,8 +98,8 @@ extension ClientRequest {
     /// Looks at the arguments that every command takes, and at the fields and types of those that this one takes.
     func check(as command: Command) throws(QueryError) -> GenericArguments {
         let generic = try GenericArguments(body)
-        try generic.checkStability(of: name, command.fields, body)
-        try command.fields?.check(body, sequences, of: command.name, isStrict: generic.isStrict)
+        try generic.checkStability(of: name, isStable: command.specification.traits.contains(.stable), body)
+        try command.fields.check(body, sequences, of: command.name, isStrict: generic.isStrict)
         return generic
     }
 

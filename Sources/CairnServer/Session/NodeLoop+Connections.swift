@@ -22,13 +22,11 @@ extension NodeLoop {
         noteUnsent(of: connection)
         // A write goes on without its client, who may not even wait for an answer (`w: 0`). What is still being read
         // may be one.
-        if let operation = connection.current, !isWrite(operation.name) { connection.task?.cancel() }
+        if let operation = connection.current, operation.request.command?.isWrite != true { connection.task?.cancel() }
         connection.endWait()
         endPausedStream(of: connection)
         proceed(on: connection)
     }
-
-    private func isWrite(_ name: String) -> Bool { shared.commands[name]?.isWrite == true }
 
     /// Takes one message of a client. Messages of a connection are answered in order, one at a time.
     func receive(_ message: ArraySlice<UInt8>, on id: ConnectionID) {
@@ -119,7 +117,7 @@ extension NodeLoop {
             task = Task.immediate(executorPreference: tasks) { await self.answer(apart: message, on: connection) }
         } else {
             let parsed: ClientMessage
-            do throws(WireError) { parsed = try ClientMessage(parsing: message) } catch {
+            do throws(WireError) { parsed = try ClientMessage(parsing: message, shared.commands) } catch {
                 connection.isAnswering = false
                 return refuse(because: error, on: connection)
             }
@@ -138,16 +136,16 @@ extension NodeLoop {
     private func answer(apart message: ArraySlice<UInt8>, on connection: ClientConnection) async {
         let commands = shared.commands
         let (result, checked) = await LargeMessages.apart {
-            let result = Result { () throws(WireError) in try ClientMessage(parsing: message) }
+            let result = Result { () throws(WireError) in try ClientMessage(parsing: message, commands) }
             let checked: Result<GenericArguments, QueryError>? =
-                if case .success(.request(let request)) = result, let command = commands[request.name] {
+                if case .success(.request(let request)) = result, let command = request.command {
                     Result { () throws(QueryError) in try request.check(as: command) }
                 } else { nil }
             return (result, checked)
         }
         switch result {
         case .success(let message):
-            if let request = accept(message, on: connection) {
+            if let request = accept(message, checked: checked, on: connection) {
                 return await answer(request, checked: checked, on: connection)
             }
         case .failure(let error): refuse(because: error, on: connection)
@@ -165,13 +163,14 @@ extension NodeLoop {
     /// Sees to what is no command for ``run(_:checked:on:)``.
     ///
     /// - Returns: nil when there is nothing left to do about the message.
-    private func accept(_ message: ClientMessage, on connection: ClientConnection) -> ClientRequest? {
+    private func accept(
+        _ message: ClientMessage, checked: Result<GenericArguments, QueryError>? = nil, on connection: ClientConnection
+    ) -> ClientRequest? {
         switch message {
         case .request(let request):
-            if request.name == GroupCallCommand.name {
-                // Calls of a routing client say which group they are for and may overtake each other.
-                GroupCallCommand.begin(request, on: connection, node: self)
-            } else if !connection.isClosed || isWrite(request.name) {
+            if let command = request.command, case .groupCall = command.action {
+                GroupCallCommand.begin(request, as: command, checked: checked, on: connection, node: self)
+            } else if !connection.isClosed || request.command?.isWrite == true {
                 // Who has gone asks nothing any more, but what it wrote it wrote.
                 return request
             }
@@ -191,7 +190,7 @@ extension NodeLoop {
         let now = NIODeadline.now()
         if connection.turnEnd == nil { connection.turnEnd = now + ClientConnection.turn }
         connection.current = ClientConnection.Operation(
-            number: number, name: request.name, database: request.database, command: request.body, startedAt: now)
+            number: number, request: request, startedAt: now)
         var reserved = 0
         var reply =
             if let size = expectedSize(ofAnswerTo: request) {
@@ -205,7 +204,7 @@ extension NodeLoop {
             reply = await run(request, withRoomFor: size, since: now, on: connection, reserved: &reserved)
         }
         if let reply {
-            traffic.note(reply, to: request.name)
+            traffic.note(reply, request.command?.specification.tally ?? .none)
             // A connection may have ended while it was answered.
             if connection.isClosed {
                 await closeCursor(in: reply, of: request)

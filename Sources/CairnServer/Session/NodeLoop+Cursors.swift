@@ -111,7 +111,7 @@ extension NodeLoop {
         router?.closeCursors(ofSessions: ids)
         let ended = ids.map(Set.init)
         for other in connections.values where other.id != connection {
-            guard let session = other.current?.command["lsid"]?.asDocument?["id"]?.asBinary else { continue }
+            guard let session = other.current?.request.body["lsid"]?.asDocument?["id"]?.asBinary else { continue }
             if ended?.contains(session) ?? true { interrupt(other) }
         }
     }

@@ -38,6 +38,10 @@ extension Router {
     /// `drop`. On return every group has deleted the collection's documents and refuses its number for good.
     func drop(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
+        if namespace.collection == Router.systemProfile, let reports {
+            guard try reports.dropProfile(of: command.database) else { return Router.done }
+            return ["nIndexesWas": 1, "ns": .text(namespace.description), "ok": 1.0]
+        }
         try refuseCatalogWrite(namespace)
         guard let dropped = try await dropCollection(namespace, command.context) else { return Router.done }
         if dropped.isView { return ["ns": .string(BSONString(namespace.description)), "ok": 1.0] }
@@ -75,9 +79,6 @@ extension Router {
     func renameCollection(_ command: ClientCommand) async throws(QueryError) -> Document {
         guard let fromName = try command.body.string(command.name), let toName = try command.body.string("to") else {
             throw QueryError(.missingRequiredField, "BSON field 'renameCollection.to' is missing but a required field")
-        }
-        guard command.database == "admin" else {
-            throw QueryError(.unauthorized, "renameCollection may only be run against the admin database.")
         }
         let from = try Namespace(parsing: fromName)
         let to = try Namespace(parsing: toName)

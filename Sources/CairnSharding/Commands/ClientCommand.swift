@@ -4,7 +4,9 @@ import CairnQuery
 /// A command as a driver sent it, taken out of its message.
 public struct ClientCommand: Sendable {
     /// The name of the body's first field, which names the command.
-    public var name: String
+    public let name: String
+    /// Nil when groups answer no command of that name.
+    package let declaration: RoutedCommand?
     public var database: String
     public var body: Document
     /// Document sequences (OP_MSG sections of kind 1), which stand for arrays of the body.
@@ -25,12 +27,22 @@ public struct ClientCommand: Sendable {
         name: String, database: String, body: Document, sequences: [(name: String, documents: [Document])] = [],
         session: SessionStamp? = nil, deadline: UInt64? = nil
     ) {
+        self.init(
+            RoutedCommand.named(name), name: name, database: database, body: body, sequences: sequences,
+            session: session)
+        self.deadline = deadline
+    }
+
+    private init(
+        _ declaration: RoutedCommand?, name: String, database: String, body: Document,
+        sequences: [(name: String, documents: [Document])], session: SessionStamp?
+    ) {
+        self.declaration = declaration
         self.name = name
         self.database = database
         self.body = body
         self.sequences = sequences
         self.session = session
-        self.deadline = deadline
     }
 
     /// A command that the router gives itself as a part of another.
@@ -45,8 +57,8 @@ public struct ClientCommand: Sendable {
     /// Reads name, `$db`, `lsid` and `txnNumber` out of an OP_MSG's body.
     ///
     /// - Throws: what MongoDB says to a body without a command or a database.
-    public init(
-        body: Document, sequences: [(name: String, documents: [Document])] = [], deadline: UInt64? = nil
+    package init(
+        _ declaration: RoutedCommand, body: Document, sequences: [(name: String, documents: [Document])]
     ) throws(QueryError) {
         guard let first = body.first else {
             throw QueryError(.commandNotFound, "a command needs a name, and this one has no field")
@@ -55,8 +67,14 @@ public struct ClientCommand: Sendable {
             throw QueryError(.missingRequiredField, "OP_MSG requests require a $db argument")
         }
         self.init(
-            name: first.name.string, database: database, body: body, sequences: sequences,
-            session: try ClientCommand.session(in: body), deadline: deadline)
+            declaration, name: first.name.string, database: database, body: body, sequences: sequences,
+            session: try ClientCommand.session(in: body))
+    }
+
+    /// How many statements it has; 0 for a command that has none.
+    var statementCount: Int {
+        guard let field = declaration?.specification.statementsField else { return 0 }
+        return sequences.first { $0.name == field }?.documents.count ?? body[field]?.asArray?.count ?? 0
     }
 
     /// - Throws: code 72 when a driver has numbered a statement about many documents.

@@ -27,7 +27,7 @@ extension Router {
         let awaited = Awaited<SingleOutcome>()
         let cancellation = Cancellation()
         guard begin(command, cancellation: cancellation, completion: { awaited.set($0) }) else { return nil }
-        let isRead = command.name == "find" || command.name == "aggregate"
+        let isRead = command.declaration?.specification.effect == .reads
         if let outcome = await awaited.result(isInterruptible: isRead) { return outcome }
         cancellation.cancel()
         return .reply(Router.errorReply(Router.interrupted))
@@ -48,12 +48,12 @@ extension Router {
     private func begin(
         _ command: ClientCommand, cancellation: Cancellation?, completion: @escaping (SingleOutcome) -> Void
     ) -> Bool {
-        switch command.name {
-        case "insert": beginInsert(command, completion)
-        case "find": beginFind(command, cancellation, completion)
-        case "update": beginUpdate(command, completion)
-        case "aggregate": beginAggregate(command, cancellation, completion)
-        default: false
+        switch command.declaration?.shortWay {
+        case .insert: beginInsert(command, completion)
+        case .find: beginFind(command, cancellation, completion)
+        case .update: beginUpdate(command, completion)
+        case .aggregate: beginAggregate(command, cancellation, completion)
+        case nil: false
         }
     }
 

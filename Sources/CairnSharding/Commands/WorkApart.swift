@@ -32,11 +32,9 @@ extension Router {
 
     /// Reads the statements of a command: on another thread when there are many.
     func apartIfMany<Value: Sendable>(
-        _ command: ClientCommand, in field: String, _ work: @escaping @Sendable () throws(QueryError) -> Value
+        _ command: ClientCommand, _ work: @escaping @Sendable () throws(QueryError) -> Value
     ) async throws(QueryError) -> Value {
-        let count =
-            command.sequences.first { $0.name == field }?.documents.count ?? command.body[field]?.asArray?.count ?? 0
-        return try await apartIfMany(count, command.context, work)
+        try await apartIfMany(command.statementCount, command.context, work)
     }
 
     /// Does something for each of `count` statements or documents: on another thread when there are many.

@@ -5,9 +5,6 @@ import CairnQuery
 extension Router {
     /// `shardCollection`. A collection that is not there is made, spread from the start.
     func shardCollection(_ command: ClientCommand) async throws(QueryError) -> Document {
-        guard command.database == "admin" else {
-            throw QueryError(.unauthorized, "shardCollection may only be run against the admin database.")
-        }
         guard let name = try command.body.string(command.name) else {
             throw QueryError(.invalidNamespace, "collection name has invalid type")
         }
@@ -54,9 +51,6 @@ extension Router {
 
     /// `enableSharding`: collections of any database can be spread.
     func enableSharding(_ command: ClientCommand) throws(QueryError) -> Document {
-        guard command.database == "admin" else {
-            throw QueryError(.unauthorized, "enableSharding may only be run against the admin database.")
-        }
         guard let name = try command.body.string(command.name) else {
             throw QueryError(.invalidNamespace, "database name has invalid type")
         }

@@ -5,6 +5,7 @@ extension Router {
     /// `count`: the sum over the groups; skip and limit are applied to the sum.
     func count(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
+        if let made = try await madeDocuments(of: namespace, command.context) { return try count(command, in: made) }
         if let view = try await view(namespace, command.context) {
             return try await count(command, over: view)
         }

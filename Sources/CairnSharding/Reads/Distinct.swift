@@ -5,6 +5,9 @@ extension Router {
     /// `distinct`: the union of the groups' values, equal ones once, in BSON order.
     func distinct(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
+        if let made = try await madeDocuments(of: namespace, command.context) {
+            return try await distinct(command, in: made, of: namespace)
+        }
         guard let key = try command.body.string("key") else {
             throw QueryError(.missingRequiredField, "BSON field 'distinct.key' is missing but a required field")
         }

@@ -10,6 +10,9 @@ import CairnQuery
 extension Router {
     func find(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
+        if let made = try await madeDocuments(of: namespace, command.context) {
+            return try await find(command, in: made, of: namespace)
+        }
         var query = try FindArguments(command.body)
         let context = command.context
         query.variables = try await values(of: query.variables, context)

@@ -8,35 +8,11 @@ import CairnQuery
 ///   the cluster in the shape of MongoDB's catalog. A data group takes a shard's place.
 /// - `system.profile` of every database: what the profiler of this node wrote down.
 extension Router {
-    /// Answers a command on such a collection.
-    ///
-    /// - Returns: nil when the command is about something else.
-    func answerFromMade(_ command: ClientCommand) async throws(QueryError) -> Document? {
-        guard case .string(let name)? = command.body.first?.value,
-            command.database == "config" || name == "system.profile"
-        else { return nil }
-        let namespace = try Namespace(database: command.database, collection: name.string)
-        if name == "system.profile", let reports, command.name == "drop" {
-            guard try reports.dropProfile(of: command.database) else { return Router.done }
-            return ["nIndexesWas": 1, "ns": .string(BSONString(namespace.description)), "ok": 1.0]
-        }
-        if name == "system.profile", ["insert", "update", "delete", "findAndModify"].contains(command.name) {
-            throw QueryError(.invalidNamespace, "cannot write to '\(namespace)'")
-        }
-        // `aggregate` comes here by itself.
-        guard ["find", "count", "distinct"].contains(command.name),
-            let documents = try await madeDocuments(of: namespace, command.context)
-        else { return nil }
-        switch command.name {
-        case "find": return try await find(command, in: documents, of: namespace)
-        case "count": return try count(command, in: documents)
-        default: return try await distinct(command, in: documents, of: namespace)
-        }
-    }
+    static let systemProfile = "system.profile"
 
     /// The documents of such a collection; nil when it is a collection like others.
     func madeDocuments(of namespace: Namespace, _ context: CommandContext) async throws(QueryError) -> [Document]? {
-        if namespace.collection == "system.profile" { return reports?.profile(of: namespace.database) }
+        if namespace.collection == Router.systemProfile { return reports?.profile(of: namespace.database) }
         guard namespace.database == "config" else { return nil }
         switch namespace.collection {
         case "version": return [["_id": 1, "clusterId": reports.map { .objectID($0.clusterID) } ?? .null]]
@@ -113,7 +89,7 @@ extension Router {
         return found
     }
 
-    private func find(
+    func find(
         _ command: ClientCommand, in documents: [Document], of namespace: Namespace
     ) async throws(QueryError) -> Document {
         let query = try FindArguments(command.body)
@@ -137,7 +113,7 @@ extension Router {
             isSingleBatch: query.isSingleBatch, command.context)
     }
 
-    private func count(_ command: ClientCommand, in documents: [Document]) throws(QueryError) -> Document {
+    func count(_ command: ClientCommand, in documents: [Document]) throws(QueryError) -> Document {
         let collation = try command.body.givenCollation().flatMap { (given) throws(QueryError) in
             try Collation.parse(given)
         }
@@ -149,7 +125,7 @@ extension Router {
         return ["n": Router.number(count), "ok": 1.0]
     }
 
-    private func distinct(
+    func distinct(
         _ command: ClientCommand, in documents: [Document], of namespace: Namespace
     ) async throws(QueryError) -> Document {
         guard let key = try command.body.string("key") else {

@@ -86,13 +86,6 @@ struct BulkOperation: Hashable {
 
 /// What a `bulkWrite` asks for.
 struct BulkRequest {
-    private static let fields: Set<String> = [
-        "bulkWrite", "ops", "nsInfo", "ordered", "errorsOnly", "bypassDocumentValidation", "let", "comment", "cursor",
-        "bypassEmptyTsReplacement",
-        "stmtId", "stmtIds", "$db", "lsid", "txnNumber", "$clusterTime", "writeConcern", "readConcern", "maxTimeMS",
-        "$readPreference", "apiVersion", "apiStrict", "apiDeprecationErrors",
-    ]
-
     let operations: [BulkOperation]
     let namespaces: [Namespace]
     let statementIDs: [Int32]
@@ -101,7 +94,7 @@ struct BulkRequest {
     private(set) var options: WriteOptions
 
     init(_ command: ClientCommand) throws(QueryError) {
-        for element in command.body where !Self.fields.contains(element.name.string) {
+        for element in command.body where command.declaration?.specification.takes(element.name.string) == false {
             throw QueryError(.unknownField, "BSON field 'bulkWrite.\(element.name)' is an unknown field.")
         }
         let documents = try Self.list("ops", of: command)

@@ -7,10 +7,7 @@ import CairnQuery
 /// together; without an order all of one kind in one collection together. What came of each is read through a cursor.
 extension Router {
     func bulkWrite(_ command: ClientCommand) async throws(QueryError) -> Document {
-        guard command.database == "admin" else {
-            throw QueryError(.unauthorized, "bulkWrite may only be run against the admin database.")
-        }
-        let request = try await apartIfMany(command, in: "ops") { () throws(QueryError) in try BulkRequest(command) }
+        let request = try await apartIfMany(command) { () throws(QueryError) in try BulkRequest(command) }
         let variables = try await variables(of: command)
         let writer = BulkWriter(
             router: self, request: request,

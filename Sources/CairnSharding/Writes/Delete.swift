@@ -5,7 +5,7 @@ extension Router {
     /// `delete`: see ``StatementWriter`` for who carries out what.
     func delete(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
-        let statements = try await apartIfMany(command, in: "deletes") { () throws(QueryError) in
+        let statements = try await apartIfMany(command) { () throws(QueryError) in
             try Router.deleteStatements(of: command)
         }
         let variables = try await variables(of: command)

@@ -5,7 +5,7 @@ extension Router {
     /// `update`: see ``StatementWriter`` for who carries out what.
     func update(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
-        let statements = try await apartIfMany(command, in: "updates") { () throws(QueryError) in
+        let statements = try await apartIfMany(command) { () throws(QueryError) in
             try Router.updateStatements(of: command)
         }
         let variables = try await variables(of: command)

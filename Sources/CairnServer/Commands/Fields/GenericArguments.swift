@@ -1,28 +1,13 @@
 import CairnBSON
 import CairnQuery
+import CairnSharding
 
 /// The arguments that every command takes, whatever it does: sessions, concerns, the Stable API.
 struct GenericArguments: Sendable {
-    /// All that may stand in any command beside its own fields.
-    static let names: Set<BSONString> = Set(kinds.keys).union([
-        "comment", "help", "$readPreference", "$queryOptions", "$audit", "$client", "$configServerState",
-        "$oplogQueryData",
-        "$replData", "maxTimeMS", "maxTimeMSOpOnly",
-    ])
+    private static let fields = NameTable(CommandField.generic.map { ($0.key, $0.value) })
 
-    /// Those whose type is looked at, and how messages name them.
-    private static let kinds: [BSONString: CommandField] = [
-        "$db": CommandField("OP_MSG.$db", .string), "lsid": CommandField("OperationSessionInfo.lsid", .object),
-        "$clusterTime": CommandField("$clusterTime", .object), "$configTime": CommandField("$configTime"),
-        "$topologyTime": CommandField("$topologyTime"),
-        "txnNumber": CommandField("OperationSessionInfo.txnNumber", .number),
-        "autocommit": CommandField("OperationSessionInfo.autocommit", .bool),
-        "startTransaction": CommandField("OperationSessionInfo.startTransaction", .bool),
-        "readConcern": CommandField("readConcern"), "writeConcern": CommandField("writeConcern"),
-        "apiVersion": CommandField("APIParametersFromClient.apiVersion", .string),
-        "apiStrict": CommandField("APIParametersFromClient.apiStrict", .bool),
-        "apiDeprecationErrors": CommandField("APIParametersFromClient.apiDeprecationErrors", .bool),
-    ]
+    /// Whether a field may stand in any command beside its own.
+    static func has(_ name: BSONString) -> Bool { fields[name] != nil }
 
     private(set) var isStrict = false
     private(set) var wantsHelp = false
@@ -39,10 +24,10 @@ struct GenericArguments: Sendable {
                 continue
             }
             let name = element.name
-            if let field = Self.kinds[name], !field.kind.accepts(element.type) {
-                throw field.kind.refusal(of: element.type, in: field.name)
-            }
+            guard let field = Self.fields[name] else { continue }
+            guard field.kind.accepts(element.type) else { throw field.kind.refusal(of: element.type, in: field.name) }
             switch name {
+            case "$db", "lsid": break
             case "apiVersion": apiVersion = element.value.stringValue
             case "apiStrict":
                 namesAPI = true
@@ -66,9 +51,9 @@ struct GenericArguments: Sendable {
     /// Refuses what the Stable API does not have, when the client wants nothing else.
     ///
     /// - Throws: code 323 (`APIStrictError`).
-    func checkStability(of command: String, _ fields: CommandFields?, _ body: Document) throws(QueryError) {
+    func checkStability(of command: String, isStable: Bool, _ body: Document) throws(QueryError) {
         guard isStrict else { return }
-        guard fields?.isStable != true else {
+        guard !isStable else {
             for stage in body["pipeline"]?.asArray ?? [] {
                 guard let name = stage.asDocument?.first?.name.string, Self.unstableStages.contains(name) else {
                     continue

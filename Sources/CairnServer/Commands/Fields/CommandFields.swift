@@ -1,34 +1,7 @@
 import CairnBSON
 import CairnQuery
+import CairnSharding
 import CairnWire
-
-/// One field that a command takes: its name, the types that its value may have, and whether the Stable API has it.
-struct CommandField: Sendable {
-    /// What a value has to be. MongoDB passes over null, whatever it expects.
-    enum Kind: Sendable {
-        /// Whatever the command itself makes of it.
-        case any
-        /// The name of a collection, in the command's own field.
-        case collection
-        case string, object, array, bool, long
-        /// A truth value, for which numbers stand in.
-        case flag
-        case number
-        /// An array of documents with fields of their own: the statements of a write.
-        case statements([CommandField])
-    }
-
-    let name: String
-    let kind: Kind
-    /// Whether `apiStrict` lets it pass.
-    let isStable: Bool
-
-    init(_ name: String, _ kind: Kind = .any, isStable: Bool = true) {
-        self.name = name
-        self.kind = kind
-        self.isStable = isStable
-    }
-}
 
 extension CommandField.Kind {
     func accepts(_ type: BSONType) -> Bool {
@@ -71,28 +44,29 @@ extension CommandField.Kind {
 /// The fields that one command takes. What is not among them is refused, as MongoDB does, so that a mistyped option
 /// never passes for one that was obeyed.
 struct CommandFields: Sendable {
-    /// In the order in which they are documented; the first is the command's own.
-    let fields: [CommandField]
-    /// Whether unknown fields are passed over: of commands whose fields are the names of what they ask for, and of those that
-    /// drivers of every age send before they know what they talk to.
-    let isOpen: Bool
-    /// Whether the command itself is part of the Stable API, version 1.
-    let isStable: Bool
-    private let byName: [BSONString: CommandField]
-    private let statements: [BSONString: [BSONString: CommandField]]
+    /// A field, and the fields of its statements if it has some.
+    private final class Entry: Sendable {
+        let field: CommandField
+        let statements: NameTable<Entry>?
 
-    init(_ fields: [CommandField], isOpen: Bool = false, isStable: Bool = false) {
-        self.fields = fields
-        self.isOpen = isOpen
-        self.isStable = isStable
-        func table(_ fields: [CommandField]) -> [BSONString: CommandField] {
-            Dictionary(uniqueKeysWithValues: fields.map { (BSONString($0.name), $0) })
+        init(_ field: CommandField) {
+            self.field = field
+            statements = if case .statements(let inner) = field.kind { Self.table(inner) } else { nil }
         }
-        byName = table(fields)
-        statements = Dictionary(
-            uniqueKeysWithValues: fields.compactMap { field in
-                if case .statements(let inner) = field.kind { (BSONString(field.name), table(inner)) } else { nil }
-            })
+
+        static func table(_ fields: [CommandField]) -> NameTable<Entry> {
+            NameTable(fields.map { ($0.name, Entry($0)) })
+        }
+    }
+
+    private let own: Entry
+    private let byName: NameTable<Entry>
+    private let isOpen: Bool
+
+    init(_ specification: CommandSpecification) {
+        own = Entry(specification.fields[0])
+        byName = Entry.table(specification.fields)
+        isOpen = specification.traits.contains(.openFields)
     }
 
     /// Looks at each field of a command once.
@@ -110,13 +84,13 @@ struct CommandFields: Sendable {
         for element in body {
             let fieldName = element.name
             // The command's own field may be spelt in an older way.
-            let field = isFirst ? fields.first : byName[fieldName]
+            let entry = isFirst ? own : byName[fieldName]
             isFirst = false
-            guard let field else {
-                if isOpen || GenericArguments.names.contains(fieldName) { continue }
+            guard let entry else {
+                if isOpen || GenericArguments.has(fieldName) { continue }
                 throw Self.unknown("\(name).\(fieldName)")
             }
-            let type = element.type
+            let (field, type) = (entry.field, element.type)
             guard field.kind.accepts(type) else {
                 throw field.kind.refusal(of: type, in: "\(name).\(field.name)")
             }
@@ -124,22 +98,23 @@ struct CommandFields: Sendable {
                 throw QueryError(
                     .apiStrictError, "BSON field '\(name).\(field.name)' is not allowed with apiStrict:true.")
             }
-            if case .statements = field.kind, case .array(let array) = element.value {
+            if let statements = entry.statements, case .array(let array) = element.value {
                 for case .document(let statement) in array {
-                    try check(statement, "\(name).\(field.name)", statements[fieldName]!)
+                    try check(statement, "\(name).\(field.name)", statements)
                 }
             }
         }
         for sequence in sequences {
             let fieldName = BSONString(sequence.name)
-            guard let field = byName[fieldName] else {
+            guard let entry = byName[fieldName] else {
                 if isOpen { continue }
                 throw Self.unknown("\(name).\(fieldName)")
             }
+            let field = entry.field
             switch field.kind {
             case .statements:
                 for statement in sequence.documents {
-                    try check(statement, "\(name).\(field.name)", statements[fieldName]!)
+                    try check(statement, "\(name).\(field.name)", entry.statements!)
                 }
             case .array, .any: continue
             default: throw field.kind.refusal(of: .array, in: "\(name).\(field.name)")
@@ -148,11 +123,11 @@ struct CommandFields: Sendable {
     }
 
     private func check(
-        _ statement: Document, _ path: @autoclosure () -> String, _ table: [BSONString: CommandField]
+        _ statement: Document, _ path: @autoclosure () -> String, _ table: NameTable<Entry>
     ) throws(QueryError) {
         for element in statement {
             let fieldName = element.name
-            guard let field = table[fieldName] else { throw Self.unknown("\(path()).\(fieldName)") }
+            guard let field = table[fieldName]?.field else { throw Self.unknown("\(path()).\(fieldName)") }
             let type = element.type
             guard field.kind.accepts(type) else { throw field.kind.refusal(of: type, in: "\(path()).\(field.name)") }
         }

@@ -1,0 +1,110 @@
+import CairnQuery
+
+extension RoutedCommand {
+    /// The commands that make, change, list and drop collections.
+    static let collections: [RoutedCommand] = [
+        RoutedCommand(
+            CommandSpecification(
+                [
+                    CommandField("create", .collection), CommandField("validator", .object),
+                    CommandField("validationLevel", .string), CommandField("validationAction", .string),
+                    CommandField("collation", .object), CommandField("viewOn", .string),
+                    CommandField("pipeline", .array), CommandField("timeseries", .object),
+                    CommandField("clusteredIndex"), CommandField("expireAfterSeconds"),
+                    CommandField("encryptedFields", .object), CommandField("changeStreamPreAndPostImages", .object),
+                    CommandField("idIndex", .object), CommandField("capped", .flag, isStable: false),
+                    CommandField("size", .number, isStable: false), CommandField("max", .number, isStable: false),
+                    CommandField("autoIndexId", .flag, isStable: false),
+                    CommandField("storageEngine", .object, isStable: false),
+                    CommandField("indexOptionDefaults", .object, isStable: false),
+                    CommandField("flags", .number, isStable: false),
+                    CommandField("placement", .string, isStable: false),
+                ],
+                help: "creates a collection", effect: .administers, access: .collection([.createCollection]),
+                traits: [.stable, .transactional])
+        ) { (router, command) throws(QueryError) in try await router.create(command) },
+        RoutedCommand(
+            CommandSpecification(
+                [CommandField("drop", .collection)],
+                help: "drops a collection", effect: .administers, access: .collection([.dropCollection]),
+                traits: [.stable])
+        ) { (router, command) throws(QueryError) in try await router.drop(command) },
+        RoutedCommand(
+            CommandSpecification(
+                [CommandField("dropDatabase")],
+                help: "drops a database", effect: .administers, access: .database([.dropDatabase]), traits: [.stable])
+        ) { (router, command) throws(QueryError) in try await router.dropDatabase(command) },
+        RoutedCommand(
+            CommandSpecification(
+                [
+                    CommandField("renameCollection", .string), CommandField("to", .string),
+                    CommandField("dropTarget", .flag),
+                ],
+                help: "renames a collection", effect: .administers, access: .database([.renameCollectionSameDB]),
+                traits: [.adminOnly])
+        ) { (router, command) throws(QueryError) in try await router.renameCollection(command) },
+        RoutedCommand(
+            CommandSpecification(
+                [
+                    CommandField("collMod", .collection), CommandField("index", .object),
+                    CommandField("validator", .object), CommandField("validationLevel", .string),
+                    CommandField("validationAction", .string), CommandField("viewOn", .string),
+                    CommandField("pipeline", .array), CommandField("expireAfterSeconds"),
+                    CommandField("timeseries", .object), CommandField("changeStreamPreAndPostImages", .object),
+                    CommandField("cappedSize", .number), CommandField("cappedMax", .number),
+                    CommandField("dryRun", .flag),
+                ],
+                help: "changes a collection's validator, or what one of its indexes does", effect: .administers,
+                access: .collection([.collMod]), traits: [.stable])
+        ) { (router, command) throws(QueryError) in try await router.collMod(command) },
+        RoutedCommand(
+            CommandSpecification(
+                [
+                    CommandField("listCollections"), CommandField("filter", .object), CommandField("nameOnly", .flag),
+                    CommandField("authorizedCollections", .flag), CommandField("cursor", .object),
+                ],
+                help: "lists the collections of a database", effect: .reads, access: .database([.listCollections]),
+                traits: [.stable], timeLimit: .none)
+        ) { (router, command) throws(QueryError) in try await router.listCollections(command) },
+        RoutedCommand(
+            CommandSpecification(
+                [
+                    CommandField("listDatabases"), CommandField("filter", .object), CommandField("nameOnly", .flag),
+                    CommandField("authorizedDatabases", .flag),
+                ],
+                aliases: ["listdatabases"], help: "lists the databases", effect: .reads,
+                access: .cluster([.listDatabases]), traits: [.stable], timeLimit: .none)
+        ) { (router, command) throws(QueryError) in try await router.listDatabases(command) },
+        RoutedCommand(
+            CommandSpecification(
+                [CommandField("convertToCapped", .collection), CommandField("size", .number)],
+                help: "makes a collection capped", effect: .administers, access: .collection([.convertToCapped]))
+        ) { (router, command) throws(QueryError) in try await router.convertToCapped(command) },
+        RoutedCommand(
+            CommandSpecification(
+                [
+                    CommandField("cloneCollectionAsCapped", .collection), CommandField("toCollection", .string),
+                    CommandField("size", .number),
+                ],
+                help: "copies a collection into a capped one", effect: .administers,
+                access: .collection([.find, .convertToCapped]))
+        ) { (router, command) throws(QueryError) in try await router.cloneCollectionAsCapped(command) },
+        RoutedCommand(
+            CommandSpecification(
+                [
+                    CommandField("shardCollection", .string), CommandField("key", .object),
+                    CommandField("unique", .flag), CommandField("numInitialChunks", .number),
+                    CommandField("collation", .object), CommandField("presplitHashedZones", .flag),
+                    CommandField("timeseries", .object),
+                ],
+                aliases: ["shardcollection"], help: "spreads a collection over all groups", effect: .administers,
+                access: .collection([.enableSharding]), traits: [.adminOnly])
+        ) { (router, command) throws(QueryError) in try await router.shardCollection(command) },
+        RoutedCommand(
+            CommandSpecification(
+                [CommandField("enableSharding", .string), CommandField("primaryShard", .string)],
+                aliases: ["enablesharding"], help: "has nothing to do: collections of any database can be spread",
+                effect: .administers, access: .database([.enableSharding]), traits: [.adminOnly])
+        ) { (router, command) throws(QueryError) in try router.enableSharding(command) },
+    ]
+}
