@@ -72,17 +72,20 @@ import Testing
         try await withNode { address in
             for (number, command) in Self.declared.enumerated() {
                 if case .groupCall = command.action { continue }
-                let (database, specification) = ("d\(number)", command.specification)
+                let (database, collection, specification) = ("d", "c\(number)", command.specification)
                 _ = try await ask(address, ["profile": 2], in: database)
-                let reply = try await ask(address, bare(command, on: "c"), in: database)
+                let reply = try await ask(address, bare(command, on: collection), in: database)
                 #expect(reply["code"] != 59, "\(command.name) is declared, and nothing carries it out")
                 #expect((reply["code"] == 13) == specification.traits.contains(.adminOnly), "\(command.name): \(reply)")
 
-                let uses = try await ask(address, ["top": 1])["totals"]?.asDocument?["\(database).c"]?.asDocument
+                let uses = try await ask(address, ["top": 1])["totals"]?.asDocument?["\(database).\(collection)"]?
+                    .asDocument
                 let counted = uses?["\(CollectionUses.Kind(specification.kind))"]?.asDocument?["count"]?.intExactly
                 #expect(counted == (command.isRouted ? 1 : nil), "\(command.name) in top")
 
+                _ = try await ask(address, ["profile": 0], in: database)
                 let profile = try await ask(address, ["find": "system.profile"], in: database)
+                _ = try await ask(address, ["drop": "system.profile"], in: database)
                 let records = profile["cursor"]?.asDocument?["firstBatch"]?.asArray ?? []
                 let expected = specification.traits.contains(.unprofiled) ? [] : [specification.kind.rawValue]
                 #expect(records.map { $0.asDocument?["op"]?.stringValue } == expected, "\(command.name) in the profile")
