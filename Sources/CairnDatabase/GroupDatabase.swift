@@ -240,6 +240,12 @@ public final class GroupDatabase {
         evaluator?.takeProposal(nowMilliseconds: nowMilliseconds)
     }
 
+    /// Traps unless the catalog and, on a leader, the evaluator keep their invariants. O(indexes and proposals).
+    public func checkInvariants() {
+        catalog.checkInvariants()
+        evaluator?.checkInvariants(applied: catalog)
+    }
+
     // MARK: - Requests
 
     /// Carries a request out: a write against the tip (leader only), a read against the applied state.

@@ -43,6 +43,23 @@ struct Catalog {
         }
     }
 
+    /// Traps unless each collection's state is that of its descriptor, and no dropped one is left. O(indexes).
+    func checkInvariants() {
+        for (id, state) in collections {
+            precondition(state.id == id && id != .system, "collection \(state.id) is filed under \(id)")
+            precondition(!dropped.contains(id), "collection \(id) is dropped, and still has a descriptor")
+            precondition(
+                state.indexes.lazy.map(\.id).elementsEqual(state.descriptor.indexes.lazy.map(\.id)),
+                "collection \(id) has other indexes than its descriptor")
+            for index in state.indexes {
+                precondition(index.flags == flags(of: id, index.id), "index \(index.id) of \(id) has outdated flags")
+            }
+            let slots = state.descriptor.chunks.reduce(0) { $0 + ($1.group == group ? $1.slots.count : 0) }
+            precondition(
+                state.owned.count == slots, "\(group) owns \(state.owned.count) of its \(slots) slots of \(id)")
+        }
+    }
+
     /// Takes in what a batch did to the system space.
     mutating func apply(_ batch: WriteBatch, at version: Version) throws {
         try batch.forEach { operation throws in

@@ -1,22 +1,22 @@
 import CairnStorage
 
-/// What a request sees: the engine at a version, or the tip over the engine's newest state.
+/// What a request sees: the engine at a version, and over it the layers of writes that are not applied.
 struct ReadView {
     let engine: Engine
     /// nil: the newest.
     let version: Version?
-    /// Only for the evaluation of writes, which read the newest state.
-    var tip: Tip?
+    /// The tip's, for the evaluation of writes.
+    var layers: Layers?
     /// What reads through this view may cost; nil for as much as it takes.
     var limit: ReadLimit?
 
     /// Whether what it shows stays the same.
-    var isFixed: Bool { version != nil && tip == nil }
+    var isFixed: Bool { version != nil && layers == nil }
 
     /// - Throws: ``ReadLimit/Reached`` when the limit forbids the disk, and the key may be there.
     @inline(__always)
     func get(_ key: ArraySlice<UInt8>) throws -> ArraySlice<UInt8>? {
-        if let tip, let found = tip.lookup(key) { return found }
+        if let layers, let found = layers.lookup(key) { return found }
         return try applied(key)
     }
 
@@ -33,7 +33,8 @@ struct ReadView {
     /// The keys from `lower` up to, and without, `upper`, in order or in reverse.
     func range(lower: ArraySlice<UInt8>, upper: ArraySlice<UInt8>, descending: Bool = false) throws -> RangeCursor {
         RangeCursor(
-            iterator: try iterator(lower: lower, upper: upper), tables: tip?.tables ?? [], lower: lower, upper: upper,
+            iterator: try iterator(lower: lower, upper: upper), tables: layers?.tables ?? [], lower: lower,
+            upper: upper,
             descending: descending)
     }
 

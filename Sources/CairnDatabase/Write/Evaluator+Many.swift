@@ -102,7 +102,7 @@ extension Evaluator {
             return try Matches(of: statement, behind: after, in: view, bytesMax: Self.matchBytesMax)
         }
         let limit = ReadLimit(documents: options.documentsReadAtOnce)
-        let view = ReadView(engine: engine, version: nil, tip: tip, limit: limit)
+        let view = ReadView(engine: engine, version: nil, layers: tip.layers, limit: limit)
         let meter = WorkMeter(steps: options.stepsAtOnce)
         do {
             let found = try meter.run { () throws in

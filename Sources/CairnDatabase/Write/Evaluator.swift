@@ -22,16 +22,7 @@ final class Evaluator {
     private(set) var proposedCeiling: Version
     private var ceilingPosition: TipPosition = 0
 
-    private var batch = WriteBatch()
-    private var batchTouchesCatalog = false
-    /// Proposals that grew too large to stay open, and their versions, in order.
-    private var closed: [(version: Version, payload: [UInt8], position: TipPosition)] = []
-    /// The position of the open batch.
-    private(set) var openPosition: TipPosition = 1
-    /// Versions of closed proposals that are not applied, oldest first, and what the large ones write.
-    private var inFlight: [(version: Version, position: TipPosition, bytes: Int, large: ProposalPayload?)] = []
-    private var inFlightBytes = 0
-    private(set) var appliedPosition: TipPosition = 0
+    private var proposals = ProposalQueue()
 
     /// Whether the request at hand is exempt from the rules of its collection (`bypassDocumentValidation`).
     private var bypassesValidation = false
@@ -65,7 +56,7 @@ final class Evaluator {
     }
 
     /// What a write sees: the tip over the newest applied state.
-    var view: ReadView { ReadView(engine: engine, version: nil, tip: tip, limit: limit) }
+    var view: ReadView { ReadView(engine: engine, version: nil, layers: tip.layers, limit: limit) }
     /// Forbids the disk to a request that can still be put aside: one in mode `cacheOnly` that has written nothing.
     let limit = ReadLimit(mayUseDisk: true, isMetered: true)
     /// Counts the steps of the request at hand.
@@ -93,12 +84,11 @@ final class Evaluator {
     // MARK: - Positions
 
     /// The position that an answer rests on which has seen everything so far; zero when nothing is under way.
-    var lastPosition: TipPosition {
-        if !batch.isEmpty { return openPosition }
-        return inFlight.last?.position ?? 0
-    }
+    var lastPosition: TipPosition { proposals.lastPosition }
+    var appliedPosition: TipPosition { proposals.appliedPosition }
+    private var openPosition: TipPosition { proposals.openPosition }
 
-    var hasMuchUnderWay: Bool { inFlightBytes + batch.byteCount > options.bytesUnderWayOfLargeWrites }
+    var hasMuchUnderWay: Bool { proposals.byteCount > options.bytesUnderWayOfLargeWrites }
 
     /// Whether a large document may be written: only while not much is under way, and while the engine keeps up. Then
     /// the others who write wait for one or two such documents, not for those of all clients, and never until the
@@ -111,22 +101,26 @@ final class Evaluator {
         if !isFirst || !hasRoomForLargeDocument || share?.takesLargeDocument == false { throw NoRoomYet() }
     }
 
-    var hasProposal: Bool { !closed.isEmpty || !batch.isEmpty }
-
-    /// The last proposal that is not applied and has a version at or below `version`; zero when there is none.
-    func lastInFlight(atOrBelow version: Version) -> TipPosition {
-        inFlight.last { $0.version <= version }?.position ?? 0
-    }
+    var hasProposal: Bool { proposals.hasClosed || !proposals.batch.isEmpty }
 
     /// Notes that the entry with that version was applied here.
     func applied(version: Version) {
-        guard let first = inFlight.first else { return }
-        // Entries of this term are applied in the order in which they were taken, and no other leader's lie between.
-        precondition(first.version == version, "applied \(version) while \(first.version) was to come")
-        inFlight.removeFirst()
-        inFlightBytes -= first.bytes
-        appliedPosition = first.position
-        tip.applied(through: appliedPosition)
+        if proposals.applied(version: version) { tip.applied(through: appliedPosition) }
+    }
+
+    /// Traps unless the tip lies over the applied state, whose catalog is `applied`, and the clock is past both.
+    func checkInvariants(applied: Catalog) {
+        catalog.checkInvariants()
+        proposals.checkInvariants(applied: engine.lastVersion, clock: clock.last)
+        precondition(
+            proposedCeiling >= applied.ceiling, "the ceiling sank from \(applied.ceiling) to \(proposedCeiling)")
+        precondition(ceilingPosition <= openPosition, "the ceiling is in proposal \(ceilingPosition), which is to come")
+        guard lastPosition == 0 else { return }
+        precondition(tip.isEmpty, "the tip has writes that no proposal has")
+        precondition(
+            catalog.collections.count == applied.collections.count
+                && catalog.collections.allSatisfy { applied[$0.key]?.epoch == $0.value.epoch },
+            "nothing is under way, and the tip's catalog differs from the applied one")
     }
 
     // MARK: - The open batch
@@ -137,7 +131,7 @@ final class Evaluator {
         cost &+= 1 &+ value.count >> 10
         bytesWritten &+= value.count
         if KeySpace.isRecord(key) { recent.note(key, at: openPosition) }
-        batch.put(key, value)
+        proposals.batch.put(key, value)
         tip.set(key, value, position: openPosition)
     }
 
@@ -146,14 +140,14 @@ final class Evaluator {
         willWrite()
         cost &+= 1
         if KeySpace.isRecord(key) { recent.note(key, at: openPosition) }
-        batch.delete(key)
+        proposals.batch.delete(key)
         tip.set(key, nil, position: openPosition)
     }
 
     /// Deletes a range whose keys are never read again; see ``Tip``.
     func deleteRange(from: [UInt8], to: [UInt8]) {
         willWrite()
-        batch.deleteRange(from: from, to: to)
+        proposals.batch.deleteRange(from: from, to: to)
     }
 
     /// A statement that has written can no longer be put aside, so it goes on to its end from here.
@@ -204,7 +198,7 @@ final class Evaluator {
     var stepsLeft: Int { meter.stepsLeft }
 
     /// Whether the request at hand has written anything.
-    var hasWritten: Bool { (openPosition, batch.count) != began }
+    var hasWritten: Bool { (openPosition, proposals.batch.count) != began }
 
     /// Whether the statement at hand has had its share of steps and may begin anew elsewhere.
     var isToBePutAside: Bool { !limit.mayUseDisk && meter.isSpent }
@@ -214,42 +208,26 @@ final class Evaluator {
         let bytes = key.bytes
         try catalog.note(key: bytes[...], value: value, at: Version(rawValue: clock.last.rawValue))
         if let value { put(bytes, value) } else { delete(bytes) }
-        batchTouchesCatalog = true
+        proposals.batchTouchesCatalog = true
     }
 
     /// Whether the batch is as large as one log entry should be.
-    var isBatchFull: Bool { batch.byteCount >= options.proposalBytesMax }
+    var isBatchFull: Bool { proposals.batch.byteCount >= options.proposalBytesMax }
 
     /// Ends the open batch: what follows belongs to the next log entry.
     func closeBatch(nowMilliseconds: UInt64) {
-        guard !batch.isEmpty else { return }
+        guard !proposals.batch.isEmpty else { return }
         let version = clock.next(nowMilliseconds: nowMilliseconds)
-        totals.write(into: &batch, at: version, applied: engine.lastVersion)
-        let payload = ProposalPayload(
-            version: version, ceiling: proposedCeiling, touchesCatalog: batchTouchesCatalog, batch: batch)
-        closed.append((version, payload.encoded(), openPosition))
-        let large = batch.byteCount > Self.largeBatchBytes ? payload : nil
-        inFlight.append((version, openPosition, batch.byteCount, large))
-        inFlightBytes += batch.byteCount
-        openPosition += 1
-        batch = WriteBatch()
-        batchTouchesCatalog = false
+        totals.write(into: &proposals.batch, at: version, applied: engine.lastVersion)
+        proposals.close(at: version, ceiling: proposedCeiling)
     }
-
-    /// Unpacking more than this again takes longer than a look at what is in flight.
-    private static let largeBatchBytes = 64 << 10
 
     /// A large proposal that is not applied yet, as it was before it was packed.
-    func written(at version: Version) -> ProposalPayload? {
-        guard let first = inFlight.first, first.version == version else { return nil }
-        return first.large
-    }
+    func written(at version: Version) -> ProposalPayload? { proposals.written(at: version) }
 
     func takeProposal(nowMilliseconds: UInt64) -> Proposal? {
-        if closed.isEmpty { closeBatch(nowMilliseconds: nowMilliseconds) }
-        guard !closed.isEmpty else { return nil }
-        let first = closed.removeFirst()
-        return Proposal(payload: first.payload, version: first.version, position: first.position)
+        if !proposals.hasClosed { closeBatch(nowMilliseconds: nowMilliseconds) }
+        return proposals.takeClosed()
     }
 
     // MARK: - Requests
@@ -265,7 +243,7 @@ final class Evaluator {
         self.prepared = prepared
         defer { self.prepared = nil }
         isBounded = mode == .cacheOnly || prepared?.hasReaders == true
-        began = (openPosition, batch.count)
+        began = (openPosition, proposals.batch.count)
         self.mode = mode
         isOneOfMany = request.documents.count > 8
         cost = 0
@@ -368,7 +346,7 @@ final class Evaluator {
     /// Past the tip, where nobody looks for them: the ledger has them.
     private func write(_ known: CollectionTotals, of collection: CollectionID, era: UInt64) {
         willWrite()
-        batch.put(CollectionTotals.key(collection), known.encoded(era: era)[...])
+        proposals.batch.put(CollectionTotals.key(collection), known.encoded(era: era)[...])
     }
 
     func forgetTotals(of collection: CollectionID) { totals.remove(collection) }
@@ -391,7 +369,7 @@ final class Evaluator {
     ///
     /// - Returns: the position that has to be applied before such a read; zero when it may go ahead.
     func promise(_ version: Version) throws -> TipPosition {
-        max(try raiseCeiling(to: version), lastInFlight(atOrBelow: version))
+        max(try raiseCeiling(to: version), proposals.last(atOrBelow: version)?.position ?? 0)
     }
 
     /// As ``promise(_:)``, for a reader that sees by itself what it has to wait for.
@@ -399,7 +377,7 @@ final class Evaluator {
     /// - Returns: the version of the last entry at or below `version`, applied or under way, and the position that has to be applied
     ///   before that is final; zero when it is.
     func close(_ version: Version) throws -> (last: Version, position: TipPosition) {
-        let last = inFlight.last { $0.version <= version }?.version ?? engine.lastVersion
+        let last = proposals.last(atOrBelow: version)?.version ?? engine.lastVersion
         return (last, try raiseCeiling(to: version))
     }
 
@@ -420,8 +398,8 @@ final class Evaluator {
     /// - Returns: nil when that would take a promise that is not in the log yet.
     func settledVersion(nowMilliseconds: UInt64) -> Version? {
         let version: Version
-        if let first = inFlight.first {
-            version = Version(rawValue: first.version.rawValue - 1)
+        if let first = proposals.firstVersion {
+            version = Version(rawValue: first.rawValue - 1)
         } else {
             version = clock.next(nowMilliseconds: nowMilliseconds)
         }

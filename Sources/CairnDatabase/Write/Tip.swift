@@ -13,8 +13,9 @@ import CairnStorage
 /// come back, so nothing reads there again.
 final class Tip {
     let term: UInt64
-    private(set) var younger = TipTable()
-    private(set) var older: TipTable?
+    private var younger = TipTable()
+    /// The older generation, if there is one.
+    private var frozen: [TipTable] = []
     private var youngerPosition: TipPosition = 0
     private var olderPosition: TipPosition = 0
 
@@ -22,21 +23,13 @@ final class Tip {
         self.term = term
     }
 
-    var isEmpty: Bool { younger.isEmpty && (older?.isEmpty ?? true) }
+    var isEmpty: Bool { younger.isEmpty && frozen.isEmpty }
 
-    /// The generations that say something, youngest first.
-    var tables: [TipTable] {
-        var tables: [TipTable] = []
-        if !younger.isEmpty { tables.append(younger) }
-        if let older, !older.isEmpty { tables.append(older) }
-        return tables
-    }
+    /// The generations as they are now.
+    var layers: Layers { Layers(youngest: younger, frozen: frozen) }
 
     @inline(__always)
-    func lookup(_ key: ArraySlice<UInt8>) -> ArraySlice<UInt8>?? {
-        if let found = younger.lookup(key) { return found }
-        return older?.lookup(key) ?? nil
-    }
+    func lookup(_ key: ArraySlice<UInt8>) -> ArraySlice<UInt8>?? { layers.lookup(key) }
 
     /// - Parameter position: of the proposal that carries the write.
     func set(_ key: [UInt8], _ value: ArraySlice<UInt8>?, position: TipPosition) {
@@ -46,12 +39,12 @@ final class Tip {
 
     /// Forgets generations that the engine has by now.
     func applied(through position: TipPosition) {
-        if older != nil, olderPosition <= position { older = nil }
-        guard older == nil, !younger.isEmpty else { return }
+        if !frozen.isEmpty, olderPosition <= position { frozen = [] }
+        guard frozen.isEmpty, !younger.isEmpty else { return }
         if youngerPosition <= position {
             younger = TipTable()
         } else {
-            older = younger
+            frozen = [younger]
             olderPosition = youngerPosition
             younger = TipTable()
         }

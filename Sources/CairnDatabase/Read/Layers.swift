@@ -1,0 +1,20 @@
+/// Tables of writes that the engine does not have, as a view sees them over it. The youngest that has a key decides.
+///
+/// A view holds the tables themselves, so whoever gave them out may drop or add some without changing what it shows.
+struct Layers {
+    /// The only one that may still be written to.
+    let youngest: TipTable
+    /// Youngest first.
+    let frozen: [TipTable]
+
+    /// Those that say something, youngest first.
+    var tables: [TipTable] { youngest.isEmpty ? frozen : [youngest] + frozen }
+
+    /// - Returns: nil when none has the key, `.some(nil)` when it was deleted.
+    @inline(__always)
+    func lookup(_ key: ArraySlice<UInt8>) -> ArraySlice<UInt8>?? {
+        if let found = youngest.lookup(key) { return found }
+        for table in frozen { if let found = table.lookup(key) { return found } }
+        return nil
+    }
+}
