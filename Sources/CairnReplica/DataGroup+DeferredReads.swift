@@ -45,9 +45,7 @@ extension DataGroup {
             interruption.raise()
             return InterruptBody.reply(wasFound: true)
         }
-        let paused =
-            held.first { $0.answer == nil && $0.waiting.request.token == token }?.waiting
-            ?? unfinished.first { $0.request.token == token } ?? crowded.first { $0.request.token == token }
+        let paused = room.pausedWrite(token: token)
         paused?.isInterrupted = true
         return InterruptBody.reply(wasFound: paused != nil)
     }
@@ -55,12 +53,12 @@ extension DataGroup {
     /// Goes on with a write that has been prepared, of which nothing is under way.
     private func resumeWrite(_ waiting: Waiting) {
         guard case .leader = role else { return finish(waiting, .failure(officeLost(by: waiting))) }
-        if isTooLate(waiting) {
-            finish(waiting, .failure(.unavailable("the request waited too long for group \(group.rawValue)")))
+        if let late = lateness(of: waiting) {
+            finish(waiting, .failure(late))
         } else if database.isLeading {
             evaluate(waiting, isNew: false, mode: waiting.prepared?.isWhole == true ? .any : nil)
         } else {
-            parked.append(waiting)
+            room.seat(waiting, until: .term)
         }
     }
 }

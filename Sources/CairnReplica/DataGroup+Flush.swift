@@ -9,8 +9,8 @@ import DequeModule
 extension DataGroup {
     /// Whether nothing is under way here, so that no ``flush()`` is needed until the next ``execute(_:completion:)``.
     public var isIdle: Bool {
-        waitingCount == 0 && deliveries.isEmpty && inFlight.isEmpty && !database.hasProposal
-            && resumesAfter.rawValue != .max && wantedShares.isEmpty
+        room.count == 0 && deliveries.isEmpty && inFlight.isEmpty && !database.hasProposal
+            && resumesAfter.rawValue != .max && room.watchCount == 0
     }
 
     /// Whether neither this group nor its log has anything left to do for a request that was given to
@@ -22,16 +22,15 @@ extension DataGroup {
     /// Whether ``flush()`` would get anything done now. Ask again after the host's flush: it applies what lets others go on.
     public var needsFlush: Bool {
         if !deliveries.isEmpty || canPropose { return true }
-        if let first = held.first, database.isLeading, first.position <= database.appliedPosition { return true }
-        if database.isLeading, !parked.isEmpty || mayGoOn || hasRoomForCrowded { return true }
-        return reads.contains { $0.index <= appliedIndex } || hasWantedShare
+        if database.isLeading, room.hasHeld(through: database.appliedPosition) { return true }
+        if database.isLeading, room.waitsForTerm || mayGoOn || hasRoomForCrowded { return true }
+        return room.hasReads(through: appliedIndex)
     }
 
     /// Gives the answers that may go, evaluates what waited, and proposes what was written.
     public func flush() {
         // The log may have refused an entry while nothing was under way whose end could be waited for.
         beginTermIfReady()
-        giveShares()
         repeat {
             deliver()
             releaseHeld()
@@ -55,7 +54,7 @@ extension DataGroup {
     public func tick() {
         database.closeIdleCursors(context)
         database.checkBackgroundWork()
-        expireWantedShares()
+        endWatches(.late)
         expireDocuments()
         resumeIndexBuilds()
         let now = clock.nanoseconds
@@ -89,13 +88,12 @@ extension DataGroup {
     private func releaseHeld() {
         guard database.isLeading else { return }
         let applied = database.appliedPosition
-        while let position = held.first?.position, position <= applied {
-            let first = held.removeFirst()
+        while let first = room.nextHeld(through: applied) {
             if let answer = first.answer {
                 settle(first.waiting, answer, wrote: first.wrote)
             } else {
                 // Answers do not wait for it.
-                unfinished.append(first.waiting)
+                room.seat(first.waiting, until: .turn)
             }
             // A completion may have ended the term through a call of its own.
             guard database.isLeading else { return }
@@ -103,7 +101,7 @@ extension DataGroup {
     }
 
     /// Whether large writes may go on: not while much of them is on its way, because what others write comes behind it.
-    private var mayGoOn: Bool { !unfinished.isEmpty && !isPausing && !database.hasMuchUnderWay }
+    private var mayGoOn: Bool { room.countForTurn > 0 && !isPausing && !database.hasMuchUnderWay }
 
     /// Whether what waited may go on now. Whatever else the loop has done in this turn, something gets done.
     private func hasTime(since began: UInt64) -> Bool { clock.nanoseconds &- began < Self.flushNanoseconds }
@@ -112,27 +110,27 @@ extension DataGroup {
 
     /// Lets each large write do another share, as far as there is time.
     private func runUnfinished() {
-        guard !unfinished.isEmpty else { return }
-        var count = unfinished.count
+        var count = room.countForTurn
+        guard count > 0 else { return }
         let began = clock.nanoseconds
-        while count > 0, database.isLeading, mayGoOn, hasTime(since: began), let waiting = unfinished.popFirst() {
+        while count > 0, database.isLeading, mayGoOn, hasTime(since: began), let waiting = room.nextForTurn() {
             count -= 1
             crowdedGoFirst = true
             goOn(waiting)
         }
     }
 
-    private var hasRoomForCrowded: Bool { !crowded.isEmpty && database.hasRoomForLargeDocument && takesLargeDocument }
+    private var hasRoomForCrowded: Bool { room.waitsForRoom && database.hasRoomForLargeDocument && takesLargeDocument }
 
     /// Lets the next large document be written, if there is room.
     private func runCrowded() {
-        if database.isLeading, hasRoomForCrowded, let waiting = crowded.popFirst() {
-            database.noteWaitForRoom(!crowded.isEmpty)
+        if database.isLeading, hasRoomForCrowded, let waiting = room.nextForRoom() {
+            database.noteWaitForRoom(room.waitsForRoom)
             crowdedGoFirst = false
             goOn(waiting)
         }
         // The engine does not say when it has caught up.
-        guard !crowded.isEmpty, !looksForRoom else { return }
+        guard room.waitsForRoom, !looksForRoom else { return }
         looksForRoom = true
         clock.schedule(afterNanoseconds: Self.roomNanoseconds) { [weak self] in
             self?.looksForRoom = false
@@ -145,13 +143,9 @@ extension DataGroup {
     /// there is none.
     private func dismissCrowded() {
         guard database.isLeading else { return }
-        var staying: Deque<Waiting> = []
-        var ended: [(Waiting, GroupFailure)] = []
-        for waiting in crowded {
-            if let reason = reasonToEnd(waiting) { ended.append((waiting, reason)) } else { staying.append(waiting) }
-        }
-        crowded = staying
-        database.noteWaitForRoom(!crowded.isEmpty)
+        let ended = room.waitingForRoom.compactMap { waiting in reasonToEnd(waiting).map { (waiting, $0) } }
+        room.unseat(fromRoom: ended.map(\.0))
+        database.noteWaitForRoom(room.waitsForRoom)
         for (waiting, reason) in ended { finish(waiting, .failure(reason)) }
     }
 
@@ -168,28 +162,20 @@ extension DataGroup {
     /// Why a large write that waited is not to go on.
     private func reasonToEnd(_ waiting: Waiting) -> GroupFailure? {
         if waiting.isInterrupted { return .error(QueryError(.interrupted, "operation was interrupted")) }
-        if isTooLate(waiting) { return .unavailable("the request waited too long for group \(group.rawValue)") }
-        return refusalToGoOn(waiting)
+        return lateness(of: waiting) ?? refusalToGoOn(waiting)
     }
 
     private func runReads() {
-        guard !reads.isEmpty else { return }
-        let applied = appliedIndex
-        var ready: [Waiting] = []
-        reads.removeAll { entry in
-            guard entry.index <= applied else { return false }
-            ready.append(entry.waiting)
-            return true
-        }
-        for waiting in ready { evaluate(waiting, isNew: false) }
+        guard room.hasReads(through: appliedIndex) else { return }
+        for waiting in room.takeReads(through: appliedIndex) { evaluate(waiting, isNew: false) }
     }
 
     private func runParked() {
-        guard !parked.isEmpty, database.isLeading else { return }
+        guard room.waitsForTerm, database.isLeading else { return }
         let began = clock.nanoseconds
-        while hasTime(since: began), let waiting = parked.popFirst() {
-            if isTooLate(waiting) {
-                finish(waiting, .failure(.unavailable("the request waited too long for group \(group.rawValue)")))
+        while hasTime(since: began), let waiting = room.nextForTerm() {
+            if let late = lateness(of: waiting) {
+                finish(waiting, .failure(late))
             } else {
                 evaluate(waiting, isNew: false)
             }
@@ -253,13 +239,6 @@ extension DataGroup {
         inFlight.removeAll()
         bytesInFlight = 0
         openBytes = 0
-        let (lost, queued) = (held, unfinished + crowded)
-        held.removeAll()
-        unfinished.removeAll()
-        crowded.removeAll()
-        for first in lost { later(first.waiting, .failure(.unavailable(reason))) }
-        for waiting in queued {
-            later(waiting, .failure(waiting.prepared?.isBegun == true ? .unavailable(reason) : notLeader))
-        }
+        evict(after: .tip, reason)
     }
 }

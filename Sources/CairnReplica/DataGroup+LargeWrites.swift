@@ -29,17 +29,6 @@ extension DataGroup {
         return true
     }
 
-    /// Has a write wait for room. One that had its turn, went to the readers first, and finds the room taken gets its
-    /// old place back: from the end of the queue the same could happen to it again and again.
-    func queueForRoom(_ waiting: Waiting) {
-        if waiting.place == 0 {
-            lastPlace += 1
-            waiting.place = lastPlace
-        }
-        crowded.insert(waiting, at: crowded.lastIndex { $0.place < waiting.place }.map { $0 + 1 } ?? 0)
-        database.noteWaitForRoom(true)
-    }
-
     /// Has the group's large writes pause if this was a share of one, and somebody else is at work.
     func noteShare(of waiting: Waiting, _ evaluation: Evaluation, from began: UInt64, to ended: UInt64) {
         let bytes = evaluation.wrote ? database.bytesOfLastShare : 0

@@ -42,7 +42,7 @@ extension DataGroup: ReplicatedStateMachine {
             bytesInFlight -= first.bytes
             inFlight.removeFirst()
         }
-        wakeTails()
+        endWatches(.met)
         beginTermIfReady()
     }
 
@@ -65,13 +65,8 @@ extension DataGroup: ReplicatedStateMachine {
         if database.isLeading {
             endTerm(outcomeLost)
         }
-        // Most of these were not evaluated: they may go to the next leader as they are.
-        let refused = parked
-        parked.removeAll()
-        for waiting in refused { later(waiting, .failure(officeLost(by: waiting))) }
-        for (_, waiting) in reads { later(waiting, .failure(notLeader)) }
-        reads.removeAll()
-        wakeAllTails()
+        evict(after: .office, outcomeLost)
+        endWatches(.officeLost)
     }
 
     public func checkpoint(into directory: String) throws -> LogIndex {
@@ -95,6 +90,7 @@ extension DataGroup: ReplicatedStateMachine {
         let tablet = try TabletDirectory.install(from: directory, in: self.directory, fileSystem)
         try database.replaceEngine(try openEngine(tablet))
         openingDamage = nil
+        endWatches(.met)
         try TabletDirectory.removeOthers(than: tablet, in: self.directory, fileSystem)
     }
 

@@ -24,7 +24,7 @@ import DequeModule
 /// `flush()` once a turn unless the group ``isIdle``, and both again while ``needsFlush`` says so. Answers are given in
 /// `execute` or `flush`, never from within the host.
 ///
-/// The meta group is one of these too: its catalog is documents (see ``Router``).
+/// The meta group is one of these too: its catalog is documents (see `Router`).
 ///
 /// - Note: not `Sendable`; everything happens on the loop that the group lives on.
 public final class DataGroup {
@@ -49,28 +49,15 @@ public final class DataGroup {
     /// Set while a leader whose tip was lost waits for what it proposed to be applied.
     var resumesAfter = LogIndex(rawValue: 0)
 
-    /// Answers that wait for a position of the tip to be applied, in the order of their positions.
-    var held: Deque<Held> = []
-    /// Requests that wait until writes can be evaluated in this term, or until the loop has time for them.
-    var parked: Deque<Waiting> = []
-    /// Writes that have done their share and go on when others have had their turn.
-    var unfinished: Deque<Waiting> = []
-    /// Writes of large documents that wait until there is room for one, in the order of their arrival.
-    var crowded: Deque<Waiting> = []
-    /// The last ``Waiting/place`` that was given out.
-    var lastPlace: UInt64 = 0
-    /// Whether it is their turn, and not that of the unfinished ones.
+    var room = WaitingRoom()
+    /// Whether writes that wait for room go before those that wait for their turn.
     var crowdedGoFirst = false
-    /// Whether they will be looked at again though nothing else happens here.
+    /// Whether those that wait for room will be looked at again though nothing else happens here.
     var looksForRoom = false
-    /// Reads that wait for an index to be applied.
-    var reads: [(index: LogIndex, waiting: Waiting)] = []
     /// Reads that are under way among the readers, by the numbers that routers gave them.
     var running: [UInt64: Interruption] = [:]
     /// Answers to be given at the next flush.
     var deliveries: [() -> Void] = []
-    var waitingCount = 0
-    private var waitingBytes = 0
     /// Entries of this term that are not applied, oldest first.
     var inFlight: Deque<(position: TipPosition, bytes: Int)> = []
     var bytesInFlight = 0
@@ -91,11 +78,6 @@ public final class DataGroup {
     let readClock: () -> UInt64
     /// Of the indexes whose routers are gone.
     var indexBuilds = IndexBuilds()
-    /// Reads that wait for more of a capped collection.
-    var tails: [UInt64: Tail] = [:]
-    var lastTail: UInt64 = 0
-    /// Reads of several groups that wait for this replica to have applied enough.
-    var wantedShares: [WantedShare] = []
     /// When the next entry may be proposed, by the monotonic clock, while the engine is behind; 0 when it is not.
     var throttledUntil: UInt64 = 0
     /// Whether followers are to hear at once of the commit of what is proposed by the end of this turn.
@@ -105,41 +87,6 @@ public final class DataGroup {
 
     /// For the shell's use: whether this group is among those that it flushes.
     public var isListed = false
-
-    /// A request and whom to answer. An object, because it goes from hand to hand and refers to much.
-    final class Waiting {
-        let request: GroupRequest
-        let byteCount: Int
-        /// When the sender stops waiting, by the monotonic clock; nil for never.
-        let deadline: UInt64?
-        let completion: (Result<GroupReply, GroupFailure>) -> Void
-        /// What was found out about a write, for its next evaluation.
-        var prepared: PreparedWrite?
-        /// Whether nobody waits for the answer any more.
-        var isInterrupted = false
-        /// Whether it counts among the loop's large writes.
-        var isLarge = false
-        /// Its place among those that wait for room, which it keeps until it has written something; 0 for none.
-        var place: UInt64 = 0
-
-        init(
-            _ request: GroupRequest, _ now: UInt64, _ completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
-        ) {
-            self.request = request
-            self.completion = completion
-            byteCount = request.documents.reduce(request.body.byteCount + 128) { $0 + $1.byteCount }
-            deadline = request.budgetMilliseconds == 0 ? nil : now + UInt64(request.budgetMilliseconds) * 1_000_000
-        }
-    }
-
-    struct Held {
-        let position: TipPosition
-        let waiting: Waiting
-        /// Nil: evaluate the request again instead.
-        let answer: GroupAnswer?
-        /// Whether `position` has something that the request wrote.
-        var wrote = false
-    }
 
     /// Opens the replica's tablet, which is made when it is not there.
     ///
@@ -213,7 +160,7 @@ public final class DataGroup {
     // MARK: - Requests
 
     /// Requests that have no answer yet.
-    public var pendingRequests: Int { waitingCount }
+    public var pendingRequests: Int { room.count }
 
     /// Starts a request. `completion` is called exactly once, before this returns or in a later ``flush()``.
     public func execute(_ request: GroupRequest, completion: @escaping (Result<GroupReply, GroupFailure>) -> Void) {
@@ -262,14 +209,13 @@ public final class DataGroup {
             return completion(.failure(refusal))
         } else if postpone(request, completion) {
             return
-        } else if database.isLeading, parked.isEmpty, !clock.isTurnOver {
+        } else if database.isLeading, !room.waitsForTerm, !clock.isTurnOver {
             return evaluate(Waiting(request, clock.nanoseconds, completion), isNew: true)
         }
         let waiting = Waiting(request, clock.nanoseconds, completion)
-        guard hasRoom(for: waiting) else { return refuse(waiting) }
-        admit(waiting)
+        guard room.admit(waiting, within: options) else { return refuse(waiting) }
         if request.operation.isWrite {
-            parked.append(waiting)
+            room.seat(waiting, until: .term)
         } else {
             confirmLeadership(for: waiting)
         }
@@ -305,8 +251,7 @@ public final class DataGroup {
     /// As ``notLeader`` for what was begun here: of a write that has done its first shares another leader must not
     /// think that nothing was done.
     func officeLost(by waiting: Waiting) -> GroupFailure {
-        guard waiting.prepared?.isBegun == true else { return notLeader }
-        return .unavailable(outcomeLost)
+        waiting.isBegun ? .unavailable(outcomeLost) : notLeader
     }
 
     var outcomeLost: String { "group \(group.rawValue) lost its leader before the outcome was known" }
@@ -330,10 +275,10 @@ public final class DataGroup {
         let request = waiting.request
         // What else was begun ends soon; a large document that still waits does not on a full disk.
         guard request.operation == .update || waiting.prepared?.waitsForRoom == true, let consensus else { return nil }
-        let room = consensus.room(for: group)
+        let space = consensus.room(for: group)
         // "Not the leader" would mean that nothing was done. If the office goes, the end of the term says so.
-        if case .moving = room { return nil }
-        return refusal(of: request.operation, room)
+        if case .moving = space { return nil }
+        return refusal(of: request.operation, space)
     }
 
     var context: EvaluationContext { clock.context }
@@ -353,11 +298,10 @@ public final class DataGroup {
             return
         }
         let waiting = Waiting(request, noteWork(on: request, from: began), completion)
-        guard hasRoom(for: waiting) else {
+        guard room.admit(waiting, within: options) else {
             if case .deferred(let read) = evaluation.outcome { database.abandon(read) }
             return refuse(waiting)
         }
-        admit(waiting)
         hold(evaluation, waiting)
     }
 
@@ -365,10 +309,7 @@ public final class DataGroup {
     ///
     /// - Parameter mode: nil for what suits a request that comes for the first time.
     func evaluate(_ waiting: Waiting, isNew: Bool, mode: ReadMode? = nil) {
-        if isNew {
-            guard hasRoom(for: waiting) else { return refuse(waiting) }
-            admit(waiting)
-        }
+        if isNew, !room.admit(waiting, within: options) { return refuse(waiting) }
         let began = clock.nanoseconds
         let evaluation = database.evaluate(
             waiting.request, context, mode: mode ?? readMode, prepared: waiting.prepared,
@@ -413,20 +354,18 @@ public final class DataGroup {
     }
 
     private func hold(_ evaluation: Evaluation, _ waiting: Waiting) {
-        // Kept in the order of arrival: an answer behind one that rests on more waits a moment longer than it must.
-        let position = max(evaluation.restsOn, held.last?.position ?? 0)
         switch evaluation.outcome {
         case .answer(let answer):
-            held.append(Held(position: position, waiting: waiting, answer: answer, wrote: evaluation.wrote))
-        case .again: held.append(Held(position: position, waiting: waiting, answer: nil))
+            room.seat(waiting, until: .applied(evaluation.restsOn, answer: answer, wrote: evaluation.wrote))
+        case .again: room.seat(waiting, until: .applied(evaluation.restsOn))
         case .unfinished(let prepared):
             waiting.prepared = prepared
             if prepared.waitsForRoom {
-                queueForRoom(waiting)
-            } else if evaluation.restsOn <= database.appliedPosition {
-                unfinished.append(waiting)
+                room.seat(waiting, until: .room)
+                database.noteWaitForRoom(true)
             } else {
-                held.append(Held(position: position, waiting: waiting, answer: nil))
+                let isApplied = evaluation.restsOn <= database.appliedPosition
+                room.seat(waiting, until: isApplied ? .turn : .applied(evaluation.restsOn))
             }
         case .deferred(let read): runDeferred(read, for: waiting)
         }
@@ -437,7 +376,7 @@ public final class DataGroup {
             guard let self else { return waiting.completion(.failure(.unavailable("the node is shutting down"))) }
             switch result {
             case .success(let index):
-                reads.append((index, waiting))
+                room.seat(waiting, until: .index(index))
             case .failure(.notLeader(let leader)):
                 later(waiting, .failure(.notLeader(hint: leader.flatMap { $0 == self.node ? nil : $0 })))
             case .failure(let error):
@@ -448,25 +387,33 @@ public final class DataGroup {
 
     // MARK: - Bookkeeping of what waits
 
-    func isTooLate(_ waiting: Waiting) -> Bool { waiting.deadline.map { $0 < clock.nanoseconds } ?? false }
+    /// Why a request that has waited is not to go on; nil while its sender still waits for it.
+    func lateness(of waiting: Waiting) -> GroupFailure? {
+        guard waiting.deadline != nil, waiting.isLate(at: clock.nanoseconds) else { return nil }
+        return .unavailable("the request waited too long for group \(group.rawValue)")
+    }
 
-    private func hasRoom(for waiting: Waiting) -> Bool {
-        waitingCount < options.requestsMax && waitingBytes + waiting.byteCount <= options.requestBytesMax
+    /// Answers, at the next flush, those who waited for what is lost.
+    func evict(after loss: WaitingRoom.Loss, _ reason: String) {
+        for (waiting, mayHaveActed) in room.evict(after: loss) {
+            later(waiting, .failure(mayHaveActed ? .unavailable(reason) : notLeader))
+        }
+    }
+
+    /// Has the watches that end so go on at the next flush.
+    func endWatches(_ ending: WaitingRoom.Watch.Ending) {
+        guard room.watchCount > 0 else { return }
+        let clock = clock
+        for watch in room.takeWatches(that: ending, now: clock.nanoseconds) { later { watch.resume(ending) } }
     }
 
     private func refuse(_ waiting: Waiting) {
         waiting.completion(.failure(.unavailable("group \(group.rawValue) has too many requests waiting")))
     }
 
-    private func admit(_ waiting: Waiting) {
-        waitingCount += 1
-        waitingBytes += waiting.byteCount
-    }
-
     func finish(_ waiting: Waiting, _ result: Result<GroupReply, GroupFailure>) {
         if waiting.isLarge { largeWritePace.underWay -= 1 }
-        waitingCount -= 1
-        waitingBytes -= waiting.byteCount
+        room.release(waiting)
         waiting.completion(result)
     }
 
@@ -477,6 +424,16 @@ public final class DataGroup {
 
     /// Has something done at the next flush.
     func later(_ work: @escaping () -> Void) { deliveries.append(work) }
+
+    /// Traps unless the replica's own bookkeeping and that of its database agree with themselves. O(what is under way).
+    public func checkInvariants() {
+        room.checkInvariants(hasTip: database.isLeading, hasOffice: role.isLeader)
+        precondition(role.isLeader || !database.isLeading, "\(group) evaluates writes on a follower")
+        precondition(database.isLeading || inFlight.isEmpty, "\(group) has entries in flight without a tip")
+        let bytes = inFlight.reduce(0) { $0 + $1.bytes }
+        precondition(bytes == bytesInFlight, "\(group) counts \(bytesInFlight) bytes in flight, and has \(bytes)")
+        database.checkInvariants()
+    }
 
     // MARK: - Role
 

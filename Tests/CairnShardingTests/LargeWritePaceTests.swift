@@ -168,15 +168,14 @@ import Testing
     }
 
     @Test func F10_aWriteThatFindsTheRoomTakenKeepsItsPlace() throws {
-        let replica = group.replica
-        let writes = (0..<3).map { _ in DataGroup.Waiting(GroupRequest(.update, collection: descriptor.id), 0) { _ in }
-        }
-        for write in writes { replica.queueForRoom(write) }
+        var room = WaitingRoom()
+        let writes = (0..<3).map { _ in Waiting(GroupRequest(.update, collection: descriptor.id), 0) { _ in } }
+        for write in writes { room.seat(write, until: .room) }
         // Two have had their turns, and come back from the readers in the other order.
-        replica.crowded.removeFirst(2)
-        replica.queueForRoom(writes[1])
-        replica.queueForRoom(writes[0])
-        #expect(replica.crowded.map(ObjectIdentifier.init) == writes.map(ObjectIdentifier.init))
+        for _ in 0..<2 { _ = room.nextForRoom() }
+        room.seat(writes[1], until: .room)
+        room.seat(writes[0], until: .room)
+        #expect(room.waitingForRoom.map(ObjectIdentifier.init) == writes.map(ObjectIdentifier.init))
     }
 
     @Test func pausesOfGroupsFollowEachOtherAndHaveABound() {

@@ -91,6 +91,26 @@ struct LogDirectory {
         return Int(number - first.number)
     }
 
+    /// See ``SharedLog/checkInvariants()``.
+    func checkInvariants() {
+        var needed = [Int](repeating: 0, count: segments.count)
+        for (group, records) in groups {
+            precondition(!records.isDestroyed || records.places.isEmpty, "\(group) is destroyed, and has entries")
+            for place in records.places where place.segment != 0 {
+                guard let index = segmentIndex(place.segment) else {
+                    preconditionFailure("an entry of \(group) lies in segment \(place.segment), which is gone")
+                }
+                needed[index] += place.recordBytes
+            }
+        }
+        for (index, segment) in segments.enumerated() {
+            precondition(segmentIndex(segment.number) == index, "there is a gap before segment \(segment.number)")
+            precondition(
+                segment.liveBytes == needed[index] && segment.live.values.reduce(0, +) == needed[index],
+                "segment \(segment.number) counts \(segment.liveBytes) bytes that are needed, and has \(needed[index])")
+        }
+    }
+
     /// Whether records of this incarnation count; makes room for a new one.
     mutating func admit(_ group: GroupID, _ incarnation: UInt32) -> Bool {
         if let known = groups[group] {

@@ -108,6 +108,10 @@ public final class SharedLog: Sendable {
         }
     }
 
+    /// Traps unless the segments have no gaps, and each knows how many of its bytes each group still needs. A segment
+    /// that believed less would be given up with entries in it. O(entries).
+    public func checkInvariants() { directory.withLock { $0.checkInvariants() } }
+
     // MARK: Writing
 
     /// Writes `batches` one after another, in as few writes as possible.

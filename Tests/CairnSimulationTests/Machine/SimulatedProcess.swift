@@ -110,7 +110,15 @@ final class SimulatedProcess {
         work()
         simulation.executor.drain()
         setNeedsTurn()
+        checkInvariants()
         machine.settle()
+    }
+
+    /// After every step. A disk that has failed, or lost its power, ends the process wherever it stood.
+    private func checkInvariants() {
+        guard !hasEnded, fatalFailure == nil else { return }
+        log?.checkInvariants()
+        for group in groupsInOrder { group.checkInvariants() }
     }
 
     private func scheduleTick() {
@@ -154,6 +162,7 @@ final class SimulatedProcess {
         simulation.executor.drain()
         for group in groupsInOrder where group.needsFlush { setNeedsTurn() }
         simulation.safety.check(host, of: node, groupsInOrder.map(\.group))
+        checkInvariants()
         machine.settle()
     }
 

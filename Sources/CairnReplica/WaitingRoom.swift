@@ -1,0 +1,211 @@
+import CairnDatabase
+import CairnRaft
+import DequeModule
+
+/// All that waits in one replica: for what, until when, and what becomes of it when the replica stops leading.
+///
+/// A *request* waits for a ``Condition`` that the group itself brings about, in a queue for that condition. A ``Watch``
+/// waits for anything that applied entries can make true. The room calls nobody back: ``DataGroup`` takes out what may
+/// go on, so a completion can never find the room half changed.
+///
+/// - Invariant: a request is in one queue at most, and is counted from ``admit(_:within:)`` to ``release(_:)``.
+/// - Invariant: those that wait for a position are in the order of their positions, those that wait for room in the
+///   order of their places.
+struct WaitingRoom {
+    enum Condition {
+        /// That position of the tip is applied. Then the answer is given, or without one the request is evaluated again.
+        case applied(TipPosition, answer: GroupAnswer? = nil, wrote: Bool = false)
+        /// Writes can be evaluated in this term, and the loop has time for one.
+        case term
+        /// Others have had their turn, so a large write may do its next share.
+        case turn
+        /// Little is under way, so a large document may be written.
+        case room
+        /// That entry of the log is applied, so a read sees all that was acknowledged before it came.
+        case index(LogIndex)
+    }
+
+    /// What a leader can lose. It loses its tip with its office, and also when the log refuses an entry.
+    enum Loss {
+        case tip, office
+    }
+
+    struct Held {
+        let position: TipPosition
+        let waiting: Waiting
+        let answer: GroupAnswer?
+        /// Whether `position` has something that the request wrote.
+        let wrote: Bool
+    }
+
+    /// Somebody who waits until applied entries have made something true.
+    struct Watch {
+        enum Ending {
+            case met, late, officeLost
+        }
+
+        /// When nobody waits any more, by the monotonic clock.
+        let deadline: UInt64
+        /// Whether it waits at the wrong replica once this one stops leading.
+        let needsOffice: Bool
+        let isMet: () -> Bool
+        let resume: (Ending) -> Void
+    }
+
+    /// Requests that have no answer yet, in a queue or among the readers.
+    private(set) var count = 0
+    private var byteCount = 0
+    private var held: Deque<Held> = []
+    private var forTerm: Deque<Waiting> = []
+    private var forTurn: Deque<Waiting> = []
+    private var forRoom: Deque<Waiting> = []
+    private var forIndex: [(index: LogIndex, waiting: Waiting)] = []
+    private var watches: [(number: UInt64, watch: Watch)] = []
+    private var lastPlace: UInt64 = 0
+    private var lastWatch: UInt64 = 0
+
+    // MARK: - Coming and going
+
+    /// Counts a request.
+    ///
+    /// - Returns: false, and counts nothing, when that would be more than the options allow.
+    mutating func admit(_ waiting: Waiting, within options: DataGroupOptions) -> Bool {
+        guard count < options.requestsMax, byteCount + waiting.byteCount <= options.requestBytesMax else {
+            return false
+        }
+        count += 1
+        byteCount += waiting.byteCount
+        return true
+    }
+
+    mutating func release(_ waiting: Waiting) {
+        count -= 1
+        byteCount -= waiting.byteCount
+    }
+
+    mutating func seat(_ waiting: Waiting, until condition: Condition) {
+        switch condition {
+        case .applied(let position, let answer, let wrote):
+            // Kept in the order of arrival: an answer behind one that rests on more waits a moment longer than it must.
+            let position = max(position, held.last?.position ?? 0)
+            held.append(Held(position: position, waiting: waiting, answer: answer, wrote: wrote))
+        case .term: forTerm.append(waiting)
+        case .turn: forTurn.append(waiting)
+        case .index(let index): forIndex.append((index, waiting))
+        case .room:
+            // A write that had its turn, went to the readers, and finds the room taken gets its old place back. From
+            // the end of the queue the same could happen to it again and again.
+            if waiting.place == 0 {
+                lastPlace += 1
+                waiting.place = lastPlace
+            }
+            forRoom.insert(waiting, at: forRoom.lastIndex { $0.place < waiting.place }.map { $0 + 1 } ?? 0)
+        }
+    }
+
+    // MARK: - Who may go on
+
+    func hasHeld(through position: TipPosition) -> Bool { held.first.map { $0.position <= position } ?? false }
+
+    mutating func nextHeld(through position: TipPosition) -> Held? {
+        hasHeld(through: position) ? held.popFirst() : nil
+    }
+
+    var waitsForTerm: Bool { !forTerm.isEmpty }
+
+    mutating func nextForTerm() -> Waiting? { forTerm.popFirst() }
+
+    var countForTurn: Int { forTurn.count }
+
+    mutating func nextForTurn() -> Waiting? { forTurn.popFirst() }
+
+    var waitsForRoom: Bool { !forRoom.isEmpty }
+
+    mutating func nextForRoom() -> Waiting? { forRoom.popFirst() }
+
+    func hasReads(through index: @autoclosure () -> LogIndex) -> Bool { forIndex.contains { $0.index <= index() } }
+
+    mutating func takeReads(through index: LogIndex) -> [Waiting] {
+        defer { forIndex.removeAll { $0.index <= index } }
+        return forIndex.filter { $0.index <= index }.map(\.waiting)
+    }
+
+    // MARK: - Who may not
+
+    /// The large write with that token, while it waits for its next share.
+    func pausedWrite(token: UInt64) -> Waiting? {
+        held.first { $0.answer == nil && $0.waiting.request.token == token }?.waiting
+            ?? forTurn.first { $0.request.token == token } ?? forRoom.first { $0.request.token == token }
+    }
+
+    /// Those that wait for room. It may take long until there is some, and on a full disk there is none.
+    var waitingForRoom: [Waiting] { Array(forRoom) }
+
+    mutating func unseat(fromRoom leaving: [Waiting]) {
+        let leaving = Set(leaving.map(ObjectIdentifier.init))
+        forRoom.removeAll { leaving.contains(ObjectIdentifier($0)) }
+    }
+
+    /// Takes out the requests whose condition can no longer come true here.
+    ///
+    /// - Returns: with each, whether something of it may have been carried out. If not, it may go to the next leader.
+    mutating func evict(after loss: Loss) -> [(waiting: Waiting, mayHaveActed: Bool)] {
+        switch loss {
+        case .tip:
+            defer { (held, forTurn, forRoom) = ([], [], []) }
+            return held.map { ($0.waiting, true) } + (forTurn + forRoom).map { ($0, $0.isBegun) }
+        case .office:
+            defer { (forTerm, forIndex) = ([], []) }
+            return forTerm.map { ($0, $0.isBegun) } + forIndex.map { ($0.waiting, false) }
+        }
+    }
+
+    // MARK: - Watches
+
+    var watchCount: Int { watches.count }
+
+    /// - Returns: the watch's number.
+    mutating func add(_ watch: Watch) -> UInt64 {
+        lastWatch += 1
+        watches.append((lastWatch, watch))
+        return lastWatch
+    }
+
+    /// Takes out a watch, if it is still there.
+    mutating func takeWatch(_ number: UInt64) -> Watch? {
+        watches.firstIndex { $0.number == number }.map { watches.remove(at: $0).watch }
+    }
+
+    /// Takes out the watches that end so, the oldest first.
+    mutating func takeWatches(that ending: Watch.Ending, now: @autoclosure () -> UInt64) -> [Watch] {
+        var taken: [Watch] = []
+        watches.removeAll { _, watch in
+            let ends =
+                switch ending {
+                case .met: watch.isMet()
+                case .late: watch.deadline <= now()
+                case .officeLost: watch.needsOffice
+                }
+            if ends { taken.append(watch) }
+            return ends
+        }
+        return taken
+    }
+
+    // MARK: - Invariants
+
+    /// Traps unless the invariants hold, and nobody waits for what the replica has lost. O(requests).
+    func checkInvariants(hasTip: Bool, hasOffice: Bool) {
+        let seated = held.map(\.waiting) + forTerm + forTurn + forRoom + forIndex.map(\.waiting)
+        precondition(Set(seated.map(ObjectIdentifier.init)).count == seated.count, "a request is in two queues")
+        precondition(seated.count <= count, "\(seated.count) requests wait, and \(count) are counted")
+        let bytes = seated.reduce(0) { $0 + $1.byteCount }
+        precondition(
+            bytes <= byteCount && (count > 0 || byteCount == 0), "\(byteCount) bytes are counted, \(bytes) wait")
+        precondition(
+            zip(held, held.dropFirst()).allSatisfy { $0.position <= $1.position }, "positions are out of order")
+        precondition(zip(forRoom, forRoom.dropFirst()).allSatisfy { $0.place < $1.place }, "places are out of order")
+        precondition(hasTip || held.isEmpty && forTurn.isEmpty && forRoom.isEmpty, "requests wait for a lost tip")
+        precondition(hasOffice || forTerm.isEmpty, "writes wait for a term on a follower")
+    }
+}
