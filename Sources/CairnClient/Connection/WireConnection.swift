@@ -77,18 +77,12 @@ public actor WireConnection {
         let address = ConnectionString.address(host: host, port: port)
         let connection = WireConnection(eventLoop: eventLoop, address: address, endsWhenSilent: endsWhenSilent)
         do {
-            let channel = try await ClientBootstrap(group: eventLoop)
-                .connectTimeout(timeout)
-                .channelOption(.tcpOption(.tcp_nodelay), value: 1)
-                .channelInitializer { channel in
-                    channel.eventLoop.makeCompletedFuture {
-                        try channel.pipeline.syncOperations.addHandler(
-                            WireChannelHandler(
-                                onBytes: { buffer in connection.assumeIsolated { $0.received(buffer) } },
-                                onClose: { connection.assumeIsolated { $0.closed() } }))
-                    }
-                }
-                .connect(host: host, port: port).get()
+            let channel = try await Connector(timeout: timeout).connect(host: host, port: port, on: eventLoop) {
+                try $0.pipeline.syncOperations.addHandler(
+                    WireChannelHandler(
+                        onBytes: { buffer in connection.assumeIsolated { $0.received(buffer) } },
+                        onClose: { connection.assumeIsolated { $0.closed() } }))
+            }.get()
             await connection.opened(channel)
             return connection
         } catch {

@@ -77,9 +77,9 @@ extension Node {
 }
 
 extension NodeLoop {
-    fileprivate func replacedBytes() -> UInt64 { groupsInOrder.reduce(0) { $0 + $1.database.replacedBytes } }
+    fileprivate func replacedBytes() -> UInt64 { replicas.groupsInOrder.reduce(0) { $0 + $1.database.replacedBytes } }
 
     fileprivate func engineStatistics() -> [(group: GroupID, statistics: EngineStatistics)] {
-        groups.map { ($0.key, $0.value.database.engine.statistics) }
+        replicas.groups.map { ($0.key, $0.value.database.engine.statistics) }
     }
 }

@@ -31,7 +31,8 @@ enum GroupCallCommand {
             call(GroupID(group), payload.data, for: request, on: connection, node: node)
         } catch {
             node.write(
-                request.envelope.encode(Router.errorReply(error), requestID: node.nextRequestID()), to: connection)
+                request.envelope.encode(Router.errorReply(error), requestID: node.sessions.nextRequestID()),
+                to: connection)
         }
     }
 
@@ -41,18 +42,18 @@ enum GroupCallCommand {
     ) {
         let id = connection.id
         let loop = node
-        let answerID = node.nextRequestID()
+        let answerID = node.sessions.nextRequestID()
         node.call(bytes, group: group, by: connection.principal, among: node.siblings) { answer in
             guard answer.byteCount > LargeMessages.byteCount else {
                 let bytes = encode(answer, to: request, numbered: answerID)
                 return loop.onLoop { loop in
-                    if let connection = loop.connections[id] { loop.write(bytes, to: connection) }
+                    if let connection = loop.sessions.connections[id] { loop.write(bytes, to: connection) }
                 }
             }
             LargeMessages.apart {
                 let pieces = ClientConnection.pieces(of: [encode(answer, to: request, numbered: answerID)[...]])
                 loop.onLoop { loop in
-                    if let connection = loop.connections[id] { loop.write(pieces, to: connection) }
+                    if let connection = loop.sessions.connections[id] { loop.write(pieces, to: connection) }
                 }
             }
         }

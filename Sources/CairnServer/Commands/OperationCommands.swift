@@ -56,7 +56,7 @@ extension NodeLoop {
     ///   - idleConnections: whether connections that wait for their client's next command are among them.
     ///   - idleCursors: whether cursors follow that wait for their client's next `getMore`.
     func currentOperations(idleConnections: Bool = false, idleCursors: Bool = false) -> [Document] {
-        let operations = connections.values.filter { $0.current != nil || idleConnections }.map(describe)
+        let operations = sessions.connections.values.filter { $0.current != nil || idleConnections }.map(describe)
         guard idleCursors, let router else { return operations }
         return operations + router.idleCursors(host: "\(shared.configuration.address.client)")
     }
@@ -100,7 +100,9 @@ extension NodeLoop {
 
     /// Cancels the operation of that number if it runs on this loop.
     func killOperation(_ number: Int32) {
-        for connection in connections.values where connection.current?.number == number { interrupt(connection) }
+        for connection in sessions.connections.values where connection.current?.number == number {
+            interrupt(connection)
+        }
     }
 
     /// Has the operation of a connection end as soon as it can.

@@ -146,7 +146,7 @@ enum ServerParameters {
 extension NodeLoop {
     fileprivate func setExpirySleep(seconds: Int) {
         expirySleepSeconds = seconds
-        for group in groupsInOrder { group.setExpirySleep(seconds: seconds) }
+        for group in replicas.groupsInOrder { group.setExpirySleep(seconds: seconds) }
     }
 
     fileprivate var cursorTimeoutMilliseconds: Int64 {

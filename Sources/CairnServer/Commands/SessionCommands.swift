@@ -14,7 +14,7 @@ enum SessionCommands {
                     help: "makes a session id", effect: .administers, access: .anyUser)
             ) { _, node in
                 [
-                    "id": ["id": .binary(Binary(node.randomUUID(), subtype: .uuid))],
+                    "id": ["id": .binary(Binary(node.sessions.randomUUID(), subtype: .uuid))],
                     "timeoutMinutes": .int32(30), "ok": .double(1),
                 ]
             },

@@ -34,7 +34,9 @@ struct Traffic: Sendable {
 }
 
 extension NodeLoop {
-    private var counted: (traffic: Traffic, cursors: Int) { (traffic, router?.openCursors ?? 0) }
+    var collectionUses: CollectionUses { sessions.collectionUses }
+
+    private var counted: (traffic: Traffic, cursors: Int) { (sessions.traffic, router?.openCursors ?? 0) }
 
     /// The sections of `serverStatus` that all loops of the node have a part in.
     func trafficSections() async -> Document {

@@ -30,7 +30,7 @@ extension NodeLoop {
         let elapsed = (NIODeadline.now() - start).nanoseconds
         let specification = command.specification
         if command.isRouted, let collection = specification.collection(of: request.body) {
-            collectionUses.note(
+            sessions.collectionUses.note(
                 "\(request.database).\(collection)", .init(specification.kind), microseconds: elapsed / 1_000)
         }
         guard let interest = shared.profiler.interest(in: request.database, nanoseconds: elapsed),
@@ -39,7 +39,7 @@ extension NodeLoop {
         // When everything is slow, asking for plans must not make it slower.
         // Nor must a long answer stay in memory for it while others are under way.
         let isLong = reply.byteCount > LargeMessages.byteCount
-        let asksForPlan = interest.isRecorded || !isLong && planQuestions.admit(now: clock.nanoseconds)
+        let asksForPlan = interest.isRecorded || !isLong && sessions.planQuestions.admit(now: clock.nanoseconds)
         let record = OperationRecord.make(
             request, specification, reply: reply, on: connection, milliseconds: elapsed / 1_000_000,
             endedAt: clock.wallMilliseconds, planSummary: asksForPlan ? await planSummary(of: request, command) : nil)

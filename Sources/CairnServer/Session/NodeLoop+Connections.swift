@@ -8,16 +8,13 @@ import NIOCore
 // The way of clients' messages into a loop and of its answers out.
 extension NodeLoop {
     func open(_ channel: any Channel) -> ConnectionID {
-        let id = ConnectionID(rawValue: nextConnection)
-        nextConnection += 1
-        connections[id] = ClientConnection(id: id, channel: channel)
         // Only clients have cursors, which any of their connections may ask for; see `route(_:)`.
         router?.numberCursors(ofPlace: index)
-        return id
+        return sessions.open(channel)
     }
 
     func close(_ id: ConnectionID) {
-        guard let connection = connections.removeValue(forKey: id) else { return }
+        guard let connection = sessions.remove(id) else { return }
         connection.isClosed = true
         noteUnsent(of: connection)
         // A write goes on without its client, who may not even wait for an answer (`w: 0`). What is still being read
@@ -30,9 +27,9 @@ extension NodeLoop {
 
     /// Takes one message of a client. Messages of a connection are answered in order, one at a time.
     func receive(_ message: ArraySlice<UInt8>, on id: ConnectionID) {
-        guard let connection = connections[id], !connection.isEnding else { return }
-        traffic.requests += 1
-        traffic.bytesIn += message.count
+        guard let connection = sessions.connections[id], !connection.isEnding else { return }
+        sessions.traffic.requests += 1
+        sessions.traffic.bytesIn += message.count
         if connection.waiting.isEmpty, connection.isReady, !connection.isTurnOver,
             !clock.turns.isOverdue(now: clock.nanoseconds)
         {
@@ -46,7 +43,7 @@ extension NodeLoop {
 
     /// The client sends what is no message: it gets the answers that it has a right to, and is let go.
     func end(_ id: ConnectionID) {
-        guard let connection = connections[id] else { return }
+        guard let connection = sessions.connections[id] else { return }
         end(connection)
     }
 
@@ -100,7 +97,7 @@ extension NodeLoop {
 
     /// The client has taken so much of its answers that there is room for more, or so little that there is none.
     func writabilityChanged(on id: ConnectionID) {
-        guard let connection = connections[id] else { return }
+        guard let connection = sessions.connections[id] else { return }
         connection.writabilityChanged()
         noteUnsent(of: connection)
         connection.adjustReading()
@@ -177,7 +174,9 @@ extension NodeLoop {
         case .invalid(let envelope, let problem):
             guard envelope.expectsReply, !connection.isClosed else { return nil }
             let reply = Router.errorReply(QueryError(.invalidBSON, "\(problem)"))
-            write(envelope.encode(reply, appendix: clusterTime, requestID: nextRequestID()), to: connection)
+            write(
+                envelope.encode(reply, appendix: sessions.clusterTime, requestID: sessions.nextRequestID()),
+                to: connection)
         }
         return nil
     }
@@ -204,7 +203,7 @@ extension NodeLoop {
             reply = await run(request, withRoomFor: size, since: now, on: connection, reserved: &reserved)
         }
         if let reply {
-            traffic.note(reply, request.command?.specification.tally ?? .none)
+            sessions.traffic.note(reply, request.command?.specification.tally ?? .none)
             // A connection may have ended while it was answered.
             if connection.isClosed {
                 await closeCursor(in: reply, of: request)
@@ -232,7 +231,7 @@ extension NodeLoop {
         guard bytes.count <= LargeMessages.byteCount else {
             return write(ClientConnection.pieces(of: [bytes[...]]), to: connection)
         }
-        traffic.bytesOut += bytes.count
+        sessions.traffic.bytesOut += bytes.count
         let isFirst = connection.outgoing.readableBytes == 0
         connection.append(bytes)
         if bytes.count >= ClientConnection.bytesAtOnce
@@ -242,47 +241,27 @@ extension NodeLoop {
             if !connection.isWritable { noteUnsent(of: connection) }
             return
         }
-        guard isFirst else { return }
-        unflushed.append(connection)
-        if unflushed.count == 1 { eventLoop.execute { [self] in assumeIsolated { $0.flushConnections() } } }
+        if isFirst { sessions.flushAtEndOfTurn(connection) }
     }
 
     /// Writes a long answer, which is in pieces already.
     func write(_ pieces: [ByteBuffer], to connection: ClientConnection) {
-        traffic.bytesOut += pieces.reduce(0) { $0 + $1.readableBytes }
+        sessions.traffic.bytesOut += pieces.reduce(0) { $0 + $1.readableBytes }
         connection.send(pieces)
         if !connection.isWritable { noteUnsent(of: connection) }
     }
 
     /// All that could be read of a client for now has been taken in: sends what there is for it so far.
     func endTurn(of id: ConnectionID) {
-        guard let connection = connections[id] else { return }
+        guard let connection = sessions.connections[id] else { return }
         connection.turnEnd = nil
         connection.flush()
     }
 
-    private func flushConnections() {
-        let written = unflushed
-        unflushed = []
-        for connection in written { connection.flush() }
-    }
-
     /// A number that no operation has on another loop of the node.
     private func nextOperationNumber() -> Int32 {
-        let number = Int64(nextRequestID()) * Int64(max(siblings.count, 1)) + Int64(index)
+        let number = Int64(sessions.nextRequestID()) * Int64(max(siblings.count, 1)) + Int64(index)
         return Int32(truncatingIfNeeded: number & Int64(Int32.max))
     }
 
-    func nextRequestID() -> Int32 {
-        defer { nextOperation &+= 1 }
-        return nextOperation
-    }
-
-    /// Sixteen random bytes with the marks of a version 4 UUID.
-    func randomUUID() -> [UInt8] {
-        var bytes = (0..<16).map { _ in UInt8.random(in: 0...255, using: &randomSource) }
-        bytes[6] = bytes[6] & 0x0F | 0x40
-        bytes[8] = bytes[8] & 0x3F | 0x80
-        return bytes
-    }
 }

@@ -86,7 +86,7 @@ extension NodeLoop {
     /// Notes that a command uses its session, here and, once in a while, on the other loops: cursors live as long as
     /// their sessions.
     func noteSession(of command: Document) {
-        guard let (session, isNews) = recentSessions.note(command, now: clock.wallMilliseconds) else { return }
+        guard let (session, isNews) = sessions.recentSessions.note(command, now: clock.wallMilliseconds) else { return }
         router?.noteUse(ofSession: session)
         guard isNews, siblings.count > 1 else { return }
         let id = Binary(Array(session.data), subtype: session.subtype)
@@ -96,7 +96,7 @@ extension NodeLoop {
     /// Takes in that sessions were used, on this loop or on another.
     func noteUse(ofSessions ids: [Binary]) {
         for id in ids {
-            recentSessions.refresh(id, now: clock.wallMilliseconds)
+            sessions.recentSessions.refresh(id, now: clock.wallMilliseconds)
             router?.noteUse(ofSession: id)
         }
     }
@@ -107,10 +107,14 @@ extension NodeLoop {
     ///   - ids: those sessions; nil for all.
     ///   - connection: the one that asked for it, whose command goes on.
     func endSessions(_ ids: [Binary]?, besides connection: ConnectionID) {
-        if let ids { for id in ids { recentSessions.end(id) } } else { recentSessions = RecentSessions() }
+        if let ids {
+            for id in ids { sessions.recentSessions.end(id) }
+        } else {
+            sessions.recentSessions = RecentSessions()
+        }
         router?.closeCursors(ofSessions: ids)
         let ended = ids.map(Set.init)
-        for other in connections.values where other.id != connection {
+        for other in sessions.connections.values where other.id != connection {
             guard let session = other.current?.request.body["lsid"]?.asDocument?["id"]?.asBinary else { continue }
             if ended?.contains(session) ?? true { interrupt(other) }
         }
@@ -118,7 +122,7 @@ extension NodeLoop {
 
     /// The sessions that were used on the node and that this loop tells of, so that each is told of once.
     func sessionDocuments() -> [Document] {
-        recentSessions.documents(now: clock.wallMilliseconds) {
+        sessions.recentSessions.documents(now: clock.wallMilliseconds) {
             Int($0.data.last ?? 0) % max(siblings.count, 1) == index
         }
     }

@@ -16,13 +16,13 @@ extension NodeLoop {
         var request = request
         var reply = first
         var responseTo = request.envelope.requestID
-        while connections[connection.id] != nil {
-            let number = nextRequestID()
+        while sessions.connections[connection.id] != nil {
+            let number = sessions.nextRequestID()
             // A client that does not read gets no more than it has room for.
             let following = request.following(reply)
             let next = connection.isWritable ? following : nil
             if next == nil, following?.streamedCursor != nil { connection.pausedStream = following }
-            let appendix = clusterTime
+            let appendix = sessions.clusterTime
             if reply.byteCount > LargeMessages.byteCount {
                 let size = Self.bytesToMake(reply)
                 noteLongAnswer(of: size, to: request)
@@ -34,7 +34,7 @@ extension NodeLoop {
                     await roomForAnswer(of: size)
                 }
                 defer { shared.connectionCount.unsent.add(-size) }
-                if connections[connection.id] == nil { break }
+                if sessions.connections[connection.id] == nil { break }
                 let pieces = await LargeMessages.apart {
                     [envelope = request.envelope, reply, responseTo, isMoreToCome = next != nil] in
                     ClientConnection.pieces(
@@ -42,7 +42,7 @@ extension NodeLoop {
                             reply, appendix: appendix, requestID: number, responseTo: responseTo,
                             isMoreToCome: isMoreToCome))
                 }
-                if connections[connection.id] == nil { break }
+                if sessions.connections[connection.id] == nil { break }
                 write(pieces, to: connection)
             } else {
                 let bytes = request.envelope.encode(

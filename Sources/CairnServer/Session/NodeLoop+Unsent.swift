@@ -62,10 +62,11 @@ extension NodeLoop {
     @discardableResult
     func roomForAnswer(of byteCount: Int, until deadline: NIODeadline = .distantFuture) async -> Bool {
         let total = shared.connectionCount.unsent
-        if !answersWaiting.isEmpty || total.count > UnsentBytes.max {
+        if !sessions.answersWaiting.isEmpty || total.count > UnsentBytes.max {
             return await withCheckedContinuation { continuation in
-                answersWaiting.append(WaitingAnswer(byteCount: byteCount, deadline: deadline, goOn: continuation))
-                if answersWaiting.count == 1 { letAnswersGoOn() }
+                sessions.answersWaiting.append(
+                    WaitingAnswer(byteCount: byteCount, deadline: deadline, goOn: continuation))
+                if sessions.answersWaiting.count == 1 { letAnswersGoOn() }
             }
         }
         total.add(byteCount)
@@ -75,25 +76,16 @@ extension NodeLoop {
     /// Remembers that a collection has long answers.
     func noteLongAnswer(of byteCount: Int, to request: ClientRequest) {
         guard let namespace = request.namespace else { return }
-        longAnswers[namespace] = (byteCount, .now())
+        sessions.longAnswers[namespace] = (byteCount, .now())
     }
-
-    /// To be called every second.
-    func forgetLongAnswers() {
-        guard !longAnswers.isEmpty else { return }
-        let now = NIODeadline.now()
-        longAnswers = longAnswers.filter { now - $0.value.at < Self.longAnswerMemory }
-    }
-
-    private static let longAnswerMemory = TimeAmount.seconds(5)
 
     /// How much room there has to be before a question is asked whose answer is likely to be long: a router would have
     /// to keep what other nodes send it meanwhile.
     func expectedSize(ofAnswerTo request: ClientRequest) -> Int? {
-        guard !longAnswers.isEmpty, request.name == "find" || request.name == "aggregate",
+        guard !sessions.longAnswers.isEmpty, request.name == "find" || request.name == "aggregate",
             let namespace = request.namespace
         else { return nil }
-        return longAnswers[namespace]?.byteCount
+        return sessions.longAnswers[namespace]?.byteCount
     }
 
     /// Carries out a request once there is room for its answer, in what is left of its time.
@@ -140,16 +132,16 @@ extension NodeLoop {
         let total = shared.connectionCount.unsent
         if total.count > UnsentBytes.max, total.beginWatch() { watchUnsent() }
         let now = NIODeadline.now()
-        if answersWaiting.contains(where: { $0.deadline <= now }) {
-            let late = answersWaiting.filter { $0.deadline <= now }
-            answersWaiting.removeAll { $0.deadline <= now }
+        if sessions.answersWaiting.contains(where: { $0.deadline <= now }) {
+            let late = sessions.answersWaiting.filter { $0.deadline <= now }
+            sessions.answersWaiting.removeAll { $0.deadline <= now }
             for answer in late { answer.goOn.resume(returning: false) }
         }
-        while total.count <= UnsentBytes.max, let answer = answersWaiting.popFirst() {
+        while total.count <= UnsentBytes.max, let answer = sessions.answersWaiting.popFirst() {
             total.add(answer.byteCount)
             answer.goOn.resume(returning: true)
         }
-        guard !answersWaiting.isEmpty else { return }
+        guard !sessions.answersWaiting.isEmpty else { return }
         clock.schedule(afterNanoseconds: 5_000_000) { [weak self] in self?.assumeIsolated { $0.letAnswersGoOn() } }
     }
 
@@ -179,7 +171,7 @@ extension NodeLoop {
 
     private func closeSilentClients() {
         let total = shared.connectionCount.unsent
-        for connection in connections.values.sorted(by: { $0.unsent.bytes > $1.unsent.bytes }) {
+        for connection in sessions.connections.values.sorted(by: { $0.unsent.bytes > $1.unsent.bytes }) {
             guard connection.unsent.bytes > 0, total.count > UnsentBytes.max else { return }
             measure(connection)
             let isSilent = NIODeadline.now() - connection.unsent.tookAt >= UnsentAnswers.patience

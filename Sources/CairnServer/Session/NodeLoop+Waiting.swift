@@ -36,10 +36,10 @@ extension NodeLoop {
     private func wait(
         _ milliseconds: Int64, isForTopology: Bool, on connection: ClientConnection, while isWanted: () -> Bool
     ) async {
-        guard milliseconds > 0, isWanted(), connections[connection.id] != nil else { return }
+        guard milliseconds > 0, isWanted(), sessions.connections[connection.id] != nil else { return }
         await withCheckedContinuation { continuation in
             // Once more: the way here may lead over an executor's queue.
-            guard isWanted(), connections[connection.id] != nil else { return continuation.resume() }
+            guard isWanted(), sessions.connections[connection.id] != nil else { return continuation.resume() }
             let id = connection.id
             let timer = eventLoop.scheduleTask(in: .milliseconds(milliseconds)) { [weak self] in
                 guard let self else { return }
@@ -49,10 +49,12 @@ extension NodeLoop {
         }
     }
 
-    private func endWait(on id: ConnectionID) { connections[id]?.endWait() }
+    private func endWait(on id: ConnectionID) { sessions.connections[id]?.endWait() }
 
     /// `hello` has something new to say.
     func endTopologyWaits() {
-        for connection in connections.values where connection.wait?.isForTopology == true { connection.endWait() }
+        for connection in sessions.connections.values where connection.wait?.isForTopology == true {
+            connection.endWait()
+        }
     }
 }

@@ -14,32 +14,27 @@ struct ClientListener: Sendable {
 
     /// Binds the client port.
     func start(on endpoint: SocketEndpoint, group: any EventLoopGroup) async throws -> any Channel {
-        try await ServerBootstrap(group: group)
-            .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
-            .serverChannelOption(.backlog, value: 1024)
-            .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
-            .childChannelOption(LargeMessages.unsentBytes, value: LargeMessages.unsentBytesMax)
-            // A client that reads as fast as the loop writes would have it for 16 calls in a row.
-            .childChannelOption(.writeSpin, value: 1)
-            // A machine that vanished says nothing. After four minutes without an answer its connection no longer
-            // counts.
-            .childChannelOption(.socketOption(.so_keepalive), value: 1)
-            .childChannelOption(.tcpOption(.init(rawValue: TCP_KEEPIDLE)), value: 120)
-            .childChannelOption(.tcpOption(.init(rawValue: TCP_KEEPINTVL)), value: 20)
-            .childChannelOption(.tcpOption(.init(rawValue: TCP_KEEPCNT)), value: 6)
-            // Above the higher mark nothing more is done for a client until it has taken all but the lower one.
-            .childChannelOption(.writeBufferWaterMark, value: .init(low: 32 << 10, high: 64 << 10))
-            .childChannelInitializer { [self] channel in
-                channel.eventLoop.makeCompletedFuture {
-                    guard connectionCount.open(limit: connectionsMax) else { throw TooManyConnections() }
-                    channel.closeFuture.whenComplete { [connectionCount] _ in connectionCount.close() }
-                    guard let loop = loops.first(where: { $0.eventLoop === channel.eventLoop }) else {
-                        preconditionFailure("a client channel is on a loop of another group")
-                    }
-                    try channel.pipeline.syncOperations.addHandler(ClientChannelHandler(loop: loop, logger: logger))
-                }
+        try await Acceptor(backlog: 1024).bind(endpoint, group: group) { [self] channel in
+            guard connectionCount.open(limit: connectionsMax) else { throw TooManyConnections() }
+            channel.closeFuture.whenComplete { [connectionCount] _ in connectionCount.close() }
+            if let options = channel.syncOptions { try Self.set(options) }
+            guard let loop = loops.first(where: { $0.eventLoop === channel.eventLoop }) else {
+                preconditionFailure("a client channel is on a loop of another group")
             }
-            .bind(host: endpoint.host, port: endpoint.port).get()
+            try channel.pipeline.syncOperations.addHandler(ClientChannelHandler(loop: loop, logger: logger))
+        }
+    }
+
+    private static func set(_ options: any NIOSynchronousChannelOptions) throws {
+        // A client that reads as fast as the loop writes would have it for 16 calls in a row.
+        try options.setOption(.writeSpin, value: 1)
+        // A machine that vanished says nothing. After four minutes without an answer its connection no longer counts.
+        try options.setOption(.socketOption(.so_keepalive), value: 1)
+        try options.setOption(.tcpOption(.init(rawValue: TCP_KEEPIDLE)), value: 120)
+        try options.setOption(.tcpOption(.init(rawValue: TCP_KEEPINTVL)), value: 20)
+        try options.setOption(.tcpOption(.init(rawValue: TCP_KEEPCNT)), value: 6)
+        // Above the higher mark nothing more is done for a client until it has taken all but the lower one.
+        try options.setOption(.writeBufferWaterMark, value: .init(low: 32 << 10, high: 64 << 10))
     }
 }
 

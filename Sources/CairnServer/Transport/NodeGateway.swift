@@ -32,19 +32,19 @@ final class NodeGateway: GroupGateway {
             loop.assumeIsolated { loop in
                 let owner = loop.loop(of: group)
                 if owner === loop {
-                    loop.execute(request, in: group) { bound.value($0) }
+                    loop.replicas.execute(request, in: group) { bound.value($0) }
                 } else {
                     let home = loop.eventLoop
                     owner.eventLoop.execute {
                         owner.assumeIsolated {
-                            $0.execute(request, in: group) { result in home.execute { bound.value(result) } }
+                            $0.replicas.execute(request, in: group) { result in home.execute { bound.value(result) } }
                         }
                     }
                 }
             }
         } else if let peer = peers[target] {
             let bound = NIOLoopBound(completion, eventLoop: loop.eventLoop)
-            loop.assumeIsolated { [request] in $0.largeWritePace.note(request, to: group, $0.clock) }
+            loop.assumeIsolated { [request] in $0.replicas.largeWritePace.note(request, to: group, $0.clock) }
             let request = PeerRequest(group: group, request: request)
             peer.assumeIsolated {
                 $0.call(request, deadline: deadline) { answer in bound.value(PeerRequest.result(of: answer)) }
@@ -59,7 +59,7 @@ final class NodeGateway: GroupGateway {
     func leader(of group: GroupID) -> NodeID? {
         loop.assumeIsolated { loop in
             let owner = loop.loop(of: group)
-            return owner === loop ? loop.leader(of: group) : nil
+            return owner === loop ? loop.replicas.leader(of: group) : nil
         }
     }
 }

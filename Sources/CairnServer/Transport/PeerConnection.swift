@@ -1,8 +1,8 @@
+import CairnClient
 import CairnRaft
 import DequeModule
 import Logging
 import NIOCore
-import NIOPosix
 
 /// Why a forwarded request has no answer.
 enum PeerCallError: Error, Sendable {
@@ -136,23 +136,19 @@ actor PeerConnection {
 
     private func dial() {
         guard !isClosed else { return }
-        ClientBootstrap(group: eventLoop)
-            .connectTimeout(.seconds(1))
-            .channelOption(.tcpOption(.tcp_nodelay), value: 1)
-            .channelOption(LargeMessages.unsentBytes, value: LargeMessages.unsentBytesMax)
-            .channelOption(.writeBufferWaterMark, value: .init(low: Self.queuedBytesMax, high: Self.queuedBytesMax))
-            .channelInitializer { [self] channel in
-                channel.eventLoop.makeCompletedFuture {
-                    try channel.pipeline.syncOperations.addHandler(
-                        LinkFrameHandler(
-                            onFrame: { frame, _ in try self.assumeIsolated { try $0.received(frame) } },
-                            onClose: { error in
-                                let reason = error.map { "\($0)" }
-                                self.assumeIsolated { $0.closed(reason) }
-                            }))
-                }
+        Connector(timeout: .seconds(1))
+            .connect(host: endpoint.host, port: endpoint.port, on: eventLoop) { [self] channel in
+                try channel.syncOptions?.setOption(LargeMessages.unsentBytes, value: LargeMessages.unsentBytesMax)
+                try channel.syncOptions?.setOption(
+                    .writeBufferWaterMark, value: .init(low: Self.queuedBytesMax, high: Self.queuedBytesMax))
+                try channel.pipeline.syncOperations.addHandler(
+                    LinkFrameHandler(
+                        onFrame: { frame, _ in try self.assumeIsolated { try $0.received(frame) } },
+                        onClose: { error in
+                            let reason = error.map { "\($0)" }
+                            self.assumeIsolated { $0.closed(reason) }
+                        }))
             }
-            .connect(host: endpoint.host, port: endpoint.port)
             .whenComplete { [self] result in
                 assumeIsolated { connection in
                     switch result {

@@ -34,21 +34,13 @@ struct PeerListener: Sendable {
 
     /// Binds the peer port.
     func start(on endpoint: SocketEndpoint, group: any EventLoopGroup) async throws -> any Channel {
-        try await ServerBootstrap(group: group)
-            .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
-            .serverChannelOption(.backlog, value: 256)
-            .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
-            .childChannelOption(LargeMessages.unsentBytes, value: LargeMessages.unsentBytesMax)
-            .childChannelInitializer { [self] channel in
-                channel.eventLoop.makeCompletedFuture {
-                    let caller = IncomingPeer(listener: self, channel: channel)
-                    try channel.pipeline.syncOperations.addHandler(
-                        LinkFrameHandler(
-                            onFrame: { frame, _ in try caller.receive(frame) }, onPause: caller.hasReceived,
-                            onClose: { error in caller.closed(error) }))
-                }
-            }
-            .bind(host: endpoint.host, port: endpoint.port).get()
+        try await Acceptor(backlog: 256).bind(endpoint, group: group) { [self] channel in
+            let caller = IncomingPeer(listener: self, channel: channel)
+            try channel.pipeline.syncOperations.addHandler(
+                LinkFrameHandler(
+                    onFrame: { frame, _ in try caller.receive(frame) }, onPause: caller.hasReceived,
+                    onClose: { error in caller.closed(error) }))
+        }
     }
 }
 

@@ -23,11 +23,11 @@ final class LoopReplicas: LocalReplicas {
                 if places.isEmpty { continue }
                 let share = places.map { wanted[$0] }
                 if sibling === loop {
-                    loop.shares(of: share, deadline: deadline) { bound.value.set(places, $0) }
+                    loop.replicas.shares(of: share, deadline: deadline) { bound.value.set(places, $0) }
                 } else {
                     sibling.eventLoop.execute {
                         sibling.assumeIsolated {
-                            $0.shares(of: share, deadline: deadline) { shares in
+                            $0.replicas.shares(of: share, deadline: deadline) { shares in
                                 home.execute { bound.value.set(places, shares) }
                             }
                         }

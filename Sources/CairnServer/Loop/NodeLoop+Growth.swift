@@ -17,7 +17,7 @@ extension NodeLoop {
     /// What tells whether a collection is being loaded: its documents. Its tables grow by leaps, and shrink when they
     /// are merged and compressed.
     private func loadedBytes(of collection: CollectionDescriptor) -> UInt64? {
-        collection.groups.first.flatMap { groups[$0] }?.database.documentBytes(of: collection.id)
+        collection.groups.first.flatMap { replicas.groups[$0] }?.database.documentBytes(of: collection.id)
     }
 
     /// Spreads the collections that have outgrown their groups, of those that are led here, one after the other. To be called every second.
@@ -29,7 +29,7 @@ extension NodeLoop {
         looksForOutgrownAt = clock.nanoseconds + Self.pauseNanoseconds
         // For a while there are two of each, one of them in all groups.
         let room = host.space.freeBytes - min(host.space.freeBytes, host.space.reserveBytes)
-        let large = groupsInOrder.flatMap { $0.outgrown(limit) }
+        let large = replicas.groupsInOrder.flatMap { $0.outgrown(limit) }
         let sizes = Dictionary(
             large.map { ($0.collection.id, loadedBytes(of: $0.collection) ?? $0.bytes) }, uniquingKeysWith: max)
         defer { outgrownSizes = sizes }

@@ -34,7 +34,9 @@ extension NodeLoop {
 
     /// Names, collections and shapes of what clients have waited for longest. Drivers always wait for a `hello`.
     private var commandsUnderWay: String {
-        let operations = connections.values.compactMap(\.current).filter { $0.request.command?.isRouted == true }
+        let operations = sessions.connections.values.compactMap(\.current).filter {
+            $0.request.command?.isRouted == true
+        }
         return operations.sorted { $0.startedAt < $1.startedAt }.prefix(3).map(\.request).map { request in
             let collection = request.body.first?.value.stringValue
             return "\(request.name) \(request.database)\(collection.map { ".\($0)" } ?? "") "

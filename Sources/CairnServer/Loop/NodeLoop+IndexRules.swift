@@ -19,11 +19,11 @@ extension NodeLoop {
     /// Rebuilds the indexes of other rules in the groups that are led here, one after the other. About once a second.
     func rebuildOutdatedIndexes() {
         let isAgreed = nodesShareRules
-        groups[.meta]?.nodesShareRules = isAgreed
+        replicas.groups[.meta]?.nodesShareRules = isAgreed
         if index == 0 { storage?.acquaintances.remember(sharedRules: isAgreed ? Collation.rulesVersion : nil) }
         guard isAgreed, clock.nanoseconds >= looksForOutdatedAt, let router else { return }
         looksForOutdatedAt = .max
-        let outdated = groupsInOrder.filter(\.role.isLeader).flatMap(\.database.outdatedIndexes)
+        let outdated = replicas.groupsInOrder.filter(\.role.isLeader).flatMap(\.database.outdatedIndexes)
         Task.immediate(executorPreference: tasks) {
             var pause: UInt64 = 3_000_000_000
             var done: Set<CollectionID> = []

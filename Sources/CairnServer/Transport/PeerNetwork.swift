@@ -80,7 +80,7 @@ final class PeerNetwork: Sendable {
                 },
                 onDisconnect: { peer in
                     guard purpose == .raft else { return }
-                    for loop in loops { loop.onLoop { $0.peerDisconnected(peer) } }
+                    for loop in loops { loop.onLoop { $0.replicas.peerDisconnected(peer) } }
                 })
         }
         let first = loops[0].eventLoop
@@ -153,7 +153,7 @@ struct NodeInbox: PeerInbox {
     ) {
         let channel: PeerChannel = purpose == .bulk ? .bulk : .raft
         if loops.count == 1 {
-            loops[0].onLoop { $0.receive(bytes, from: peer, over: channel) }
+            loops[0].onLoop { $0.replicas.receive(bytes, from: peer, over: channel) }
             return
         }
         do throws(PeerCodecError) {
@@ -161,7 +161,7 @@ struct NodeInbox: PeerInbox {
                 in: bytes, cluster: clusterNumber, from: peer, to: shared.configuration.node)
             for (index, loop) in loops.enumerated() {
                 let own = messages.filter { $0.group == .node || Int($0.group.rawValue) % loops.count == index }
-                if !own.isEmpty { loop.onLoop { $0.receive(own) } }
+                if !own.isEmpty { loop.onLoop { $0.replicas.receive(own) } }
             }
         } catch {
             shared.logger.warning(

@@ -19,7 +19,7 @@ extension NodeLoop {
             shared.logger.error("a replica that belongs here cannot be made", metadata: ["reason": "\(error)"])
         }
         host.learnPeers(layout.nodes.map(\.id))
-        setNeedsFlush()
+        replicas.setNeedsFlush()
     }
 
     /// Opens the replicas that belong on this loop or were left on it, and says where all of them belong.
@@ -30,7 +30,8 @@ extension NodeLoop {
         let node = shared.configuration.node
         for description in layout.groups where loop(of: description.id) === self {
             let belongsHere = description.voters.contains(node)
-            if groups[description.id] == nil, !retired.contains(where: { $0.group == description.id }),
+            if replicas.groups[description.id] == nil,
+                !replicas.retired.contains(where: { $0.group == description.id }),
                 try belongsHere || storage.hasReplica(of: description.id)
             {
                 // Under the configuration's own layout every node begins; later, a replica is added to what there is.
@@ -52,12 +53,10 @@ extension NodeLoop {
                 group.attach(host)
                 group.nodesShareRules = nodesShareRules
                 group.setExpirySleep(seconds: expirySleepSeconds)
-                groups[description.id] = group
-                groupsInOrder.append(group)
+                replicas.add(group)
             }
             host.place(description.id, voters: description.voters, preferredLeader: description.preferredLeader)
         }
-        groupsInOrder.sort { $0.group < $1.group }
     }
 
     /// Makes replicas that could not be made before, gives up those whose group goes on without this node, and deletes what was
@@ -65,8 +64,8 @@ extension NodeLoop {
     func keepReplicas() {
         guard let host, let storage else { return }
         if owesReplicas { adopt(shared.layout) }
-        if host.logBatchesInFlight == 0, !retired.isEmpty {
-            for group in retired {
+        if host.logBatchesInFlight == 0, !replicas.retired.isEmpty {
+            for group in replicas.retired {
                 do {
                     try group.close()
                     try storage.removeReplica(of: group.group)
@@ -78,7 +77,7 @@ extension NodeLoop {
                         metadata: ["group": "\(group.group.rawValue)", "reason": "\(error)"])
                 }
             }
-            retired = []
+            replicas.retired = []
             // One of them may have been wanted again meanwhile.
             adopt(shared.layout)
         }
@@ -100,12 +99,7 @@ extension NodeLoop {
                 "a replica that is not needed here could not be given up; it is tried again in a second",
                 metadata: ["reason": "\(error)"])
         }
-        guard let replica = groups.removeValue(forKey: group) else { return }
-        groupsInOrder.removeAll { $0 === replica }
-        // Closing the tablet would write what it has in memory while the loop waits.
-        replica.advanceDurability()
-        retired.append(replica)
-        setNeedsFlush()
+        replicas.retire(group)
     }
 
     // MARK: Watching
@@ -119,7 +113,7 @@ extension NodeLoop {
             do throws(QueryError) {
                 let stored = try await router.storedLayout(deadline: clock.nanoseconds + 2_000_000_000)
                 if let stored { adoptEverywhere(stored) }
-                if groups[.meta]?.role.isLeader == true {
+                if replicas.groups[.meta]?.role.isLeader == true {
                     try await router.restore(shared.layout, over: stored, deadline: clock.nanoseconds + 2_000_000_000)
                 }
             } catch {
@@ -155,7 +149,7 @@ extension NodeLoop {
 
     /// One copy that is spread over three machines is lost sooner than on one.
     private func takeThreeReplicas(_ router: Router) async {
-        guard groups[.meta]?.role.isLeader == true, shared.layout.awaitsThirdNode,
+        guard replicas.groups[.meta]?.role.isLeader == true, shared.layout.awaitsThirdNode,
             shared.layout.nodes.count(where: { $0.state == .active && answers($0.id) }) >= 3,
             let layout = try? await router.changeLayout(.replicas(3), deadline: clock.nanoseconds + 5_000_000_000)
         else { return }
@@ -167,7 +161,7 @@ extension NodeLoop {
     /// back when it answers again.
     private func judgePeers(_ router: Router) async {
         let limit = UInt64(shared.configuration.rebuildAfterSeconds) * 1_000_000_000
-        guard let peers, groups[.meta]?.role.isLeader == true else {
+        guard let peers, replicas.groups[.meta]?.role.isLeader == true else {
             leadsMetaSince = nil
             return
         }

@@ -208,8 +208,8 @@ final class NodeStorage: Sendable {
         let replica = try DataGroup(
             group: group, node: configuration.node, directory: folders.path(of: group), fileSystem: fileSystem,
             clock: loop.clock, readers: makeReaders(for: loop), options: options,
-            databaseOptions: databaseOptions(loop.shared), backgroundPace: loop.backgroundPace,
-            largeWritePace: loop.largeWritePace, openEngine: openEngine)
+            databaseOptions: databaseOptions(loop.shared), backgroundPace: loop.replicas.backgroundPace,
+            largeWritePace: loop.replicas.largeWritePace, openEngine: openEngine)
         return (replica, isNewcomer)
     }
 
@@ -301,7 +301,7 @@ private final class LoopLogSink: LogSink {
         let (id, loop, logger) = (batch.id, loop, logger)
         writer.submit(batch) { result in
             switch result {
-            case .success: loop.eventLoop.execute { loop.assumeIsolated { $0.logPersisted(id) } }
+            case .success: loop.eventLoop.execute { loop.assumeIsolated { $0.replicas.logPersisted(id) } }
             case .failure(let error) where error.code == .closed: break
             case .failure(let error):
                 // What a failed sync left on the disk is unknown; only a fresh start reads what is really there.

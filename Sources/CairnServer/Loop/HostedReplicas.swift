@@ -1,0 +1,194 @@
+import CairnDatabase
+import CairnRaft
+import CairnReplica
+import CairnReplication
+import Logging
+import NIOCore
+
+/// The replicas that live on one event loop, and the Raft host under them.
+///
+/// Work that arrived in one turn of the loop is gathered and carried out together at the turn's end (``flush()``): one
+/// log batch, one frame a peer.
+///
+/// - Note: not `Sendable`; its ``NodeLoop`` owns it.
+final class HostedReplicas {
+    /// Nil on a router, and once the replicas are closed.
+    var host: GroupHost?
+    var jointReader: JointReader?
+    private(set) var groups: [GroupID: DataGroup] = [:]
+    private(set) var groupsInOrder: [DataGroup] = []
+    /// Replicas that left, whose files go as soon as the log has forgotten them.
+    var retired: [DataGroup] = []
+    /// Of what the groups do in the background.
+    let backgroundPace = BackgroundPace()
+    let largeWritePace = LargeWritePace()
+
+    private let eventLoop: any EventLoop
+    private let clock: LoopClock
+    private let logger: Logger
+    /// The groups that have something under way: a turn of the loop costs nothing for the others.
+    private var busyGroups: [DataGroup] = []
+    private var flushScheduled = false
+    private var goesOnAfterOthers = false
+    private var isFlushing = false
+
+    init(eventLoop: any EventLoop, clock: LoopClock, logger: Logger) {
+        self.eventLoop = eventLoop
+        self.clock = clock
+        self.logger = logger
+    }
+
+    // Safety: the owner is an actor whose executor is this loop, so every call is made on it.
+    private var loop: NIOIsolatedEventLoop { eventLoop.assumeIsolatedUnsafeUnchecked() }
+
+    // MARK: - Life
+
+    /// Takes in a replica that the host has.
+    func add(_ replica: DataGroup) {
+        groups[replica.group] = replica
+        groupsInOrder.insert(
+            replica, at: groupsInOrder.firstIndex { $0.group > replica.group } ?? groupsInOrder.endIndex)
+    }
+
+    /// Puts aside a replica that the host has given up.
+    func retire(_ group: GroupID) {
+        guard let replica = groups.removeValue(forKey: group) else { return }
+        groupsInOrder.removeAll { $0 === replica }
+        // Closing the tablet would write what it has in memory while the loop waits.
+        replica.advanceDurability()
+        retired.append(replica)
+        setNeedsFlush()
+    }
+
+    func everySecond() {
+        for group in groupsInOrder {
+            group.tick()
+            if !group.isIdle { list(group) }
+        }
+    }
+
+    /// Closes the tablets; nothing may use them afterwards.
+    func close() {
+        for group in groupsInOrder {
+            do { try group.close() } catch {
+                logger.error(
+                    "a tablet did not close cleanly; its log is replayed at the next start",
+                    metadata: ["group": "\(group.group.rawValue)", "reason": "\(error)"])
+            }
+        }
+        groupsInOrder = []
+        busyGroups = []
+        groups = [:]
+        host = nil
+    }
+
+    // MARK: - What comes in
+
+    /// Carries out a request to a group's replica on this loop.
+    func execute(
+        _ request: GroupRequest, in group: GroupID, completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
+    ) {
+        if !request.groups.isEmpty, let jointReader { return jointReader.execute(request, completion: completion) }
+        guard let replica = groups[group] else {
+            return completion(.failure(.unavailable("group \(group.rawValue) has no replica on this node")))
+        }
+        replica.execute(request, completion: completion)
+        // Most reads are answered by now and leave nothing to do at the end of the turn.
+        if replica.isDone(with: request) { return }
+        list(replica)
+        // Followers and disks can begin with what makes a log entry while the rest of the turn's requests are evaluated.
+        if replica.hasFullEntry, !isFlushing { flush() } else { setNeedsFlush() }
+    }
+
+    /// What the replicas of some groups on this loop have, in their order, once all have come as far as they are to; nil when one has not in
+    /// time, or is not here.
+    func shares(
+        of wanted: [(group: GroupID, through: Version)], deadline: UInt64, completion: @escaping ([GroupShare]?) -> Void
+    ) {
+        let gathering = Gathering<GroupShare>(count: wanted.count, completion: completion)
+        for (place, (group, version)) in wanted.enumerated() {
+            guard let replica = groups[group] else { return gathering.fail() }
+            replica.share(through: version, deadline: deadline) { gathering.set(place, $0) }
+            if !replica.isIdle { list(replica) }
+        }
+    }
+
+    /// Raft messages or a piece of a snapshot, already known to be for groups of this loop or for all.
+    func receive(_ frame: ArraySlice<UInt8>, from peer: NodeID, over channel: PeerChannel) {
+        let now = clock.nanoseconds
+        clock.turns.begin(now: now)
+        if let error = host?.receive(frame: frame, from: peer, over: channel, now: now) {
+            logger.warning(
+                "a peer's frame was refused", metadata: ["peer": "\(peer.rawValue)", "reason": "\(error)"])
+        }
+        clock.note(work: clock.nanoseconds &- now) { "a frame of \(frame.count) bytes from a peer" }
+        setNeedsFlush()
+    }
+
+    func receive(_ messages: [PeerMessage]) {
+        for message in messages { host?.receive(message, now: clock.nanoseconds) }
+        setNeedsFlush()
+    }
+
+    /// A connection to a peer broke; what was under way on it is lost.
+    func peerDisconnected(_ peer: NodeID) {
+        host?.peerDisconnected(peer)
+        setNeedsFlush()
+    }
+
+    /// A batch of the log is on the disk.
+    func logPersisted(_ batch: UInt64) {
+        host?.logPersisted(batch)
+        setNeedsFlush()
+    }
+
+    func leader(of group: GroupID) -> NodeID? { host?.leader(of: group) }
+
+    // MARK: - The end of a turn
+
+    /// Sees to it that what has gathered is carried out at the end of this turn of the loop.
+    func setNeedsFlush() {
+        guard !flushScheduled, host != nil else { return }
+        flushScheduled = true
+        loop.execute { [self] in
+            flushScheduled = false
+            // Timers and other threads may ask for one flush after the other.
+            if goesOnAfterOthers, clock.turns.isOverdue(now: clock.nanoseconds) { return }
+            flush()
+        }
+    }
+
+    func flush() {
+        guard let host, !isFlushing else { return }
+        isFlushing = true
+        defer { isFlushing = false }
+        for group in busyGroups { group.flush() }
+        let began = clock.nanoseconds
+        host.flush()
+        clock.note(work: clock.nanoseconds &- began) { "to replicate and apply what was written" }
+        busyGroups.removeAll { group in
+            group.isListed = !group.isIdle
+            return group.isIdle
+        }
+        // What the host applied may have answers to give and writes to propose.
+        guard host.hasMore || busyGroups.contains(where: { $0.needsFlush }) else { return }
+        // Those go at once, unless there is more than a turn has time for: sockets and timers first.
+        if clock.isTurnOver { goOnAfterOthers() } else { setNeedsFlush() }
+    }
+
+    private func goOnAfterOthers() {
+        guard !goesOnAfterOthers else { return }
+        goesOnAfterOthers = true
+        clock.turns.afterOthers { [self] in
+            goesOnAfterOthers = false
+            flush()
+        }
+    }
+
+    /// Has a group flushed at the end of each turn until it is idle again.
+    private func list(_ group: DataGroup) {
+        guard !group.isListed else { return }
+        group.isListed = true
+        busyGroups.append(group)
+    }
+}
