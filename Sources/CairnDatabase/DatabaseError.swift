@@ -13,6 +13,8 @@ public struct DatabaseError: Error, Sendable, CustomStringConvertible {
         case corruption
         /// Bytes from a peer or a caller do not decode. Nothing was changed.
         case malformed
+        /// The data is of a level that this node does not know. It is whole, and the replica must stop applying.
+        case tooNew
     }
 
     public let code: Code

@@ -104,6 +104,7 @@ public final class GroupDatabase {
         var batch = decoded.batch
         var trust = totalsTrust
         do {
+            if decoded.touchesCatalog { try requireKnownLevel(in: decoded.batch) }
             try trust.note(decoded.batch, of: term)
             noteTerm(term, trust, in: &batch)
             try engine.apply(batch, at: decoded.version, mark: index, durability: .buffered)
@@ -171,6 +172,8 @@ public final class GroupDatabase {
 
     private func readSystemSpace() throws(DatabaseError) {
         do {
+            // First, since what a newer level has stored may not decode.
+            if let level = try engine.get(SystemKey.level.bytes[...]) { try requireKnown(Level(stored: level)) }
             catalog = try Catalog(group: group, reading: engine)
             let term = try engine.get(SystemKey.appliedTerm.bytes[...])
             appliedTerm = term.flatMap { SystemKey.number($0) } ?? 0

@@ -67,5 +67,8 @@ public struct GroupDatabaseOptions: Sendable {
     /// Deliberate bugs, for tests.
     package var defects = Defects()
 
+    /// The newest level whose entries this replica applies.
+    public var newestLevel = Level.known.upperBound
+
     public init() {}
 }

@@ -57,6 +57,7 @@ extension DataGroup {
         endWatches(.late)
         expireDocuments()
         resumeIndexBuilds()
+        if database.level < clusterLevel, case .ample? = consensus?.room(for: group) { database.record(clusterLevel) }
         let now = clock.nanoseconds
         guard database.isLeading, now >= expiresSessionsAt else { return }
         expiresSessionsAt = now + 60_000_000_000

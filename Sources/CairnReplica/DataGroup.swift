@@ -34,6 +34,8 @@ public final class DataGroup {
     public let options: DataGroupOptions
     /// Whether all nodes have this one's rules for indexes, as its owner knows. Routers ask the meta group.
     public var nodesShareRules = true
+    /// The cluster's level, as its owner knows. A leader records it in the group's log with its next ``tick()``.
+    public var clusterLevel = Level.first
     /// The replica's database; for `inspect`, metrics and tests. Writes go through ``execute(_:completion:)``.
     public let database: GroupDatabase
     /// Why the tablet could not be opened; nil if it could.

@@ -71,6 +71,7 @@ public final class Node: Service {
         let peerListener = try await configuration.address.peer.listen(for: "peer") {
             try await PeerListener(
                 node: configuration.node, link: storage.identity.link, acquaintances: storage.acquaintances,
+                levels: peers.levels,
                 inbox: NodeInbox(loops: loops, shared: shared, clusterNumber: storage.identity.link.number),
                 barrier: barrier, logger: shared.logger
             ).start(on: $0, group: eventLoops)

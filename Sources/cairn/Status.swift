@@ -68,7 +68,21 @@ extension Document {
 }
 
 extension ClusterStatus {
-    /// Two tables: the nodes, and the groups.
+    /// The cluster's level, and the nodes that keep it from rising. A node that names none is at the first.
+    private var levelText: String {
+        let said = nodes.compactMap { node in
+            node.reply.map {
+                (id: node.id, level: $0["level"]?.intExactly ?? 1, newest: $0["newestLevel"]?.intExactly ?? 1)
+            }
+        }
+        let level = said.map(\.level).max() ?? 1
+        let newest = said.map(\.newest).max() ?? 1
+        let older = said.filter { $0.newest < newest }.map { "\($0.id)" }.joined(separator: ", ")
+        guard !older.isEmpty else { return "cluster level \(level)" }
+        return "cluster level \(level); level \(newest) is not known to node \(older)"
+    }
+
+    /// Two tables, of the nodes and of the groups, and the level.
     var text: String {
         var nodeTable = Table(
             ["node", "client", "state", "memory", "connections", "leads", "uptime"], numbers: [0, 3, 4, 5, 6])
@@ -97,7 +111,8 @@ extension ClusterStatus {
                 ] + ids.map { id in group.lag[id].map(String.init) ?? "-" })
         }
         let failures = groups.flatMap { group in group.failures.map { "group \(group.id), \($0)" } }
-        return ([nodeTable.text, "", groupTable.text] + (failures.isEmpty ? [] : [""] + failures)).joined(
-            separator: "\n")
+        return ([nodeTable.text, "", groupTable.text, "", levelText] + (failures.isEmpty ? [] : [""] + failures))
+            .joined(
+                separator: "\n")
     }
 }

@@ -1,4 +1,5 @@
 import CairnDefects
+import CairnProtocol
 import CairnRaft
 import Foundation
 import Testing
@@ -6,6 +7,11 @@ import Testing
 @testable import CairnServer
 
 @Suite struct ConfigurationTests {
+    @Test func aNodeActsAtTheNewestLevelOfItsBuild() throws {
+        let configuration = try NodeConfiguration(standaloneIn: "data", port: 27017).validated()
+        #expect(configuration.newestLevel == Level.known.upperBound)
+    }
+
     private static let repository = URL(fileURLWithPath: #filePath).deletingLastPathComponent()
         .deletingLastPathComponent()
         .deletingLastPathComponent()

@@ -19,6 +19,17 @@ import Testing
         try Self.run(seed)
     }
 
+    @Test(arguments: only.map { $0...$0 } ?? 1...20)
+    func nodesOfTwoLevelsKeepThePromisesAndRiseTogether(seed: UInt64) {
+        var random = SeededGenerator(seed: seed)
+        var plan = Plan(drawnFrom: &random)
+        plan.upgrades = true
+        // A node that is lost, or beyond repair, is not waited for.
+        (plan.membership, plan.nodes, plan.rot) = (false, 3, false)
+        let failure = Simulation(seed: seed, plan: plan).run()
+        #expect(failure == nil, "seed \(seed): \(plan)")
+    }
+
     @Test(.enabled(if: soaks))
     func promisesAreKeptForAsLongAsItTakes() throws {
         try SeededRuns("WholeNodeSimulation", count: 1).forEach(Self.run)

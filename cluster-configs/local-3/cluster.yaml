@@ -34,6 +34,8 @@ node:
   connections: 10000
   # Whether tests may cut the node off from its peers and make its commands fail. Not for production.
   # test-commands: false
+  # The newest level that the node says it knows. A lower one keeps the way back to an older release open.
+  # level: 2
 
 raft:
   # Milliseconds between a leader's heartbeats (10 to 1,000).

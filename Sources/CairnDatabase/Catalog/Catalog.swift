@@ -13,6 +13,8 @@ struct Catalog {
     private(set) var dropped: Set<CollectionID> = []
     private var flags: [CollectionID: [IndexID: IndexFlags]] = [:]
     private(set) var ceiling = Version(rawValue: 0)
+    /// Entries and keys of this level may be written.
+    private(set) var level = Level.first
 
     init(group: GroupID) {
         self.group = group
@@ -31,7 +33,7 @@ struct Catalog {
     init(group: GroupID, reading engine: Engine) throws {
         self.init(group: group)
         let version = engine.lastVersion
-        for kind in [SystemKey.Kind.ceiling, .dropped, .indexFlags, .descriptor] {
+        for kind in [SystemKey.Kind.ceiling, .level, .dropped, .indexFlags, .descriptor] {
             let lower = SystemKey.prefix(kind)
             let upper = SystemKey.prefixEnd(kind)
             let iterator = try engine.makeIterator(lower: lower[...], upper: upper[...])
@@ -106,6 +108,7 @@ struct Catalog {
                 throw DatabaseError(.corruption, "the version ceiling is damaged")
             }
             ceiling = max(ceiling, Version(rawValue: number))
+        case .level: level = try Level(stored: value)
         case .session, .appliedTerm, .appliedConfiguration, .totalsTrust: break
         case nil: throw DatabaseError(.corruption, "a key of the system space is not known: \(Array(key))")
         }

@@ -46,6 +46,7 @@ public enum KeyDescription {
         case .appliedTerm: "system: term of the last applied entry"
         case .appliedConfiguration: "system: last applied configuration"
         case .totalsTrust: "system: whether totals are right"
+        case .level: "system: level"
         }
     }
 

@@ -9,9 +9,10 @@
 /// 0 u32 ‖ 6 u16                                      → term of the last applied entry u64 LE
 /// 0 u32 ‖ 7 u16                                      → payload of the last applied configuration entry
 /// 0 u32 ‖ 8 u16                                      → whether totals are right (TotalsTrust)
+/// 0 u32 ‖ 15 u16                                     → the level from here on u64 LE; none is level 1
 /// ```
 ///
-/// The applied index is not here: it is the mark that the engine stores with every batch. The last three are written by
+/// The applied index is not here: it is the mark that the engine stores with every batch. Kinds 6 to 8 are written by
 /// the replica as it applies, the others by the leader's proposals.
 enum SystemKey: Equatable {
     case descriptor(CollectionID)
@@ -22,6 +23,7 @@ enum SystemKey: Equatable {
     case appliedTerm
     case appliedConfiguration
     case totalsTrust
+    case level
 
     enum Kind: UInt16 {
         case descriptor = 1
@@ -32,6 +34,7 @@ enum SystemKey: Equatable {
         case appliedTerm = 6
         case appliedConfiguration = 7
         case totalsTrust = 8
+        case level = 15
     }
 
     static func prefix(_ kind: Kind) -> [UInt8] {
@@ -58,6 +61,7 @@ enum SystemKey: Equatable {
         case .appliedTerm: return key(.appliedTerm)
         case .appliedConfiguration: return key(.appliedConfiguration)
         case .totalsTrust: return key(.totalsTrust)
+        case .level: return key(.level)
         }
     }
 
@@ -83,6 +87,7 @@ enum SystemKey: Equatable {
         case (.appliedTerm, 0): self = .appliedTerm
         case (.appliedConfiguration, 0): self = .appliedConfiguration
         case (.totalsTrust, 0): self = .totalsTrust
+        case (.level, 0): self = .level
         default: return nil
         }
     }

@@ -37,6 +37,10 @@ enum ClusterCommands {
             "residentBytes": .int64(Int64(MachineFacts.residentBytes())),
             "connections": .int64(Int64(shared.connectionCount.open)),
         ]
+        if let levels = node.peers?.levels {
+            reply.append("level", .int32(Int32(levels.level.rawValue)))
+            reply.append("newestLevel", .int32(Int32(shared.configuration.newestLevel.rawValue)))
+        }
         if let space = await node.nodeSpace() {
             reply.append(
                 "space",

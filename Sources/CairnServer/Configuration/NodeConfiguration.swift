@@ -1,6 +1,7 @@
 import CairnBSON
 import CairnClient
 import CairnDefects
+import CairnProtocol
 import CairnRaft
 import CairnReplication
 import Logging
@@ -79,6 +80,10 @@ public struct NodeConfiguration: Sendable {
     public var listenAddresses: [String] = []
     /// Event loops, each a thread that owns some of the groups (1 to 64).
     public var eventLoops = 1
+    /// The newest level that the node says it knows. Below this build's, it keeps the cluster where older builds can
+    /// still come back.
+    public var level = 2
+    var newestLevel: Level { Level(rawValue: UInt16(clamping: level)) }
     /// A name that all nodes of a cluster share; peers of another name are refused.
     public var clusterName = "cairn"
     /// Every node of the cluster, this one included.
@@ -176,6 +181,7 @@ public struct NodeConfiguration: Sendable {
         try check(
             (10...60_000).contains(longTurnMilliseconds), "log.long-turn-ms",
             "\(longTurnMilliseconds) is not in 10...60000", "leave it out")
+        try check((1...2).contains(level), "node.level", "\(level) is not in 1...2", "leave it out")
         try check((1...64).contains(eventLoops), "node.event-loops", "\(eventLoops) is not in 1...64", "leave it out")
         try check(
             !clusterName.isEmpty && clusterName.utf8.count <= 64, "cluster.name", "the name is empty or over 64 bytes",

@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnFiles
+import CairnProtocol
 import CairnRaft
 
 /// Which node of which cluster a data folder belongs to, as its file `NODE_ID` says.
@@ -19,6 +20,8 @@ struct NodeIdentity: Hashable, Sendable {
     var acquaintances: [NodeID: UInt64] = [:]
     /// The version of the collation rules that all nodes had when they were last heard; nil when they differed.
     var sharedRules: String?
+    /// The cluster's level, as far as this node has heard.
+    var level = Level.first
 
     init(cluster: String, node: NodeID, groups: Int, replicas: Int, founders: [NodeID]) {
         self.cluster = cluster
@@ -47,9 +50,11 @@ struct NodeIdentity: Hashable, Sendable {
         var document: Document = [
             "cluster": .string(BSONString(cluster)), "node": .int64(Int64(node.rawValue)),
             "groups": .int64(Int64(groups)), "replicas": .int64(Int64(replicas)),
-            "nodes": .array(BSONArray(founders.map { .int64(Int64($0.rawValue)) })),
+            // Releases that name no level need `nodes`, so they stop here and touch nothing of a later level.
+            level == .first ? "nodes" : "founders": .array(BSONArray(founders.map { .int64(Int64($0.rawValue)) })),
             "folder": .int64(Int64(bitPattern: folder)), "acquaintances": .array(BSONArray(acquaintances)),
         ]
+        if level != .first { document.append("level", .int32(Int32(level.rawValue))) }
         if life != .first { document.append("life", .document(life.document)) }
         if let sharedRules { document.append("rules", .text(sharedRules)) }
         return document
@@ -64,7 +69,7 @@ struct NodeIdentity: Hashable, Sendable {
         let text = String(decoding: try fileSystem.contents(of: file, limit: 1 << 20), as: UTF8.self)
         guard let known = try? ExtendedJSON.document(from: text), let cluster = known["cluster"]?.stringValue,
             let node = known["node"]?.int64Exactly, let groups = known["groups"]?.intExactly,
-            let replicas = known["replicas"]?.intExactly, let founders = known["nodes"]?.asArray
+            let replicas = known["replicas"]?.intExactly, let founders = (known["nodes"] ?? known["founders"])?.asArray
         else {
             throw ConfigurationError(key: "node.data", problem: "\(file) cannot be read", fix: "restore it from a copy")
         }
@@ -80,6 +85,7 @@ struct NodeIdentity: Hashable, Sendable {
             identity.life = life
         }
         identity.sharedRules = known["rules"]?.stringValue
+        identity.level = Level(rawValue: UInt16(clamping: max(1, known["level"]?.int64Exactly ?? 1)))
         identity.folder = UInt64(bitPattern: known["folder"]?.int64Exactly ?? 0)
         for case .document(let acquaintance) in known["acquaintances"]?.asArray ?? [] {
             guard let node = acquaintance["node"]?.int64Exactly, let folder = acquaintance["folder"]?.int64Exactly
@@ -111,6 +117,17 @@ struct NodeIdentity: Hashable, Sendable {
         known.folder = UInt64.random(in: 1 ... .max)
         try known.write(in: directory, fileSystem)
         return known
+    }
+
+    /// Refuses a folder whose data may be of a level that this node does not know.
+    func requireLevel(atMost newest: Level, _ directory: String) throws(ConfigurationError) {
+        guard level > newest else { return }
+        throw ConfigurationError(
+            key: newest < Level.known.upperBound ? "node.level" : "node.data",
+            problem:
+                "\(directory) belongs to a cluster at level \(level), and this node (Cairn \(CairnVersion.current)) "
+                + "is too old for it: it knows levels up to \(newest)",
+            fix: level <= Level.known.upperBound ? "leave node.level out" : "run a newer release")
     }
 
     /// Refuses a folder that is someone else's.

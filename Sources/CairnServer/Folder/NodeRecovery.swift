@@ -60,6 +60,7 @@ public struct NodeRecovery {
         }
         lock = try NodeStorage.lock(directory, on: plain)
         try identity.check(against: NodeIdentity(configuration), directory)
+        try identity.requireLevel(atMost: configuration.newestLevel, directory)
         self.configuration = configuration
         self.identity = identity
         node = identity.node

@@ -104,6 +104,7 @@ final class NodeStorage: Sendable {
         // Until a peer says otherwise, a new cluster is of one build.
         founder.sharedRules = Collation.rulesVersion
         let identity = try founder.claim(directory, plain)
+        try identity.requireLevel(atMost: configuration.newestLevel, directory)
         do { try plain.restrictToOwner(directory, with: NodeFolder.ownNames) } catch {
             logger.warning("other users may be able to read the data folder", metadata: ["reason": "\(error)"])
         }
@@ -242,6 +243,7 @@ final class NodeStorage: Sendable {
 
     private func databaseOptions(_ shared: NodeShared) -> GroupDatabaseOptions {
         var options = GroupDatabaseOptions()
+        options.newestLevel = configuration.newestLevel
         options.cursorSeed = UInt64.random(in: 1 ... .max)
         options.defects = configuration.defects
         options.spill = spill

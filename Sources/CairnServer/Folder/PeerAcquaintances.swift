@@ -1,4 +1,5 @@
 import CairnFiles
+import CairnProtocol
 import CairnRaft
 import Synchronization
 
@@ -32,6 +33,16 @@ final class PeerAcquaintances: Sendable {
             var next = identity
             next.sharedRules = sharedRules
             if (try? next.write(in: directory, fileSystem)) != nil { identity = next }
+        }
+    }
+
+    /// Writes down that the cluster has risen to a level, which takes a sync.
+    func remember(_ level: Level) throws {
+        try identity.withLock { identity in
+            var next = identity
+            next.level = max(identity.level, level)
+            try next.write(in: directory, fileSystem)
+            identity = next
         }
     }
 

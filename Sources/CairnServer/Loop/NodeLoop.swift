@@ -199,6 +199,7 @@ actor NodeLoop {
         storage?.spareProcessors.areThere = hasIdleProcessors
         replicas.backgroundPace.hasIdleProcessors = hasIdleProcessors
         router?.tick()
+        followLevel()
         replicas.everySecond()
         keepReplicas()
         watchLayout()

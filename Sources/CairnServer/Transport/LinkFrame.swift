@@ -13,7 +13,7 @@ enum LinkFrameKind: UInt8, Sendable {
     case request = 4
     /// The answer to the request of that number.
     case response = 5
-    /// Asks whether the other end is still there.
+    /// Asks whether the other end is still there, and says what the caller can do; see ``NodeLevels``.
     case ping = 6
     /// It is. Says what the node can do: ``LongCalls/takesPieces``, then the version of its collation rules.
     case pong = 7

@@ -33,6 +33,7 @@ actor PeerConnection {
     private let barrier: PeerBarrier
     private let logger: Logger
     private let liveness: PeerLiveness
+    private let levels: NodeLevels
     private let onConnect: @Sendable (isolated PeerConnection) -> Void
     private let onDisconnect: @Sendable (NodeID) -> Void
 
@@ -64,7 +65,8 @@ actor PeerConnection {
 
     init(
         eventLoop: any EventLoop, peer: NodeID, endpoint: SocketEndpoint, hello: LinkHello, barrier: PeerBarrier,
-        logger: Logger, liveness: PeerLiveness, onConnect: @escaping @Sendable (isolated PeerConnection) -> Void,
+        logger: Logger, liveness: PeerLiveness, levels: NodeLevels,
+        onConnect: @escaping @Sendable (isolated PeerConnection) -> Void,
         onDisconnect: @escaping @Sendable (NodeID) -> Void
     ) {
         self.eventLoop = eventLoop
@@ -74,6 +76,7 @@ actor PeerConnection {
         self.barrier = barrier
         self.logger = logger
         self.liveness = liveness
+        self.levels = levels
         self.onConnect = onConnect
         self.onDisconnect = onDisconnect
     }
@@ -89,7 +92,7 @@ actor PeerConnection {
     }
 
     /// Asks for a sign of life.
-    func ping() { send(.ping, LongCalls.takesPieces) }
+    func ping() { send(.ping, levels.ping) }
 
     func close() {
         isClosed = true
@@ -177,12 +180,13 @@ actor PeerConnection {
         lastHeard = .now()
         isPinging = false
         _ = write(.hello, hello.encoded)
+        // Also over a link that is cut: whatever came second in its place would say that this node names no level.
+        _ = write(.ping, levels.ping)
         onConnect(self)
         if hello.purpose == .requests {
             longRequests = LongCalls(.request, over: channel) { [weak self] number in
                 self?.assumeIsolated { $0.calls[number] != nil } ?? false
             }
-            ping()
             pingTask = eventLoop.scheduleRepeatedTask(initialDelay: Self.watchInterval, delay: Self.watchInterval) {
                 [self] _ in assumeIsolated { $0.watch() }
             }

@@ -1,4 +1,5 @@
 import CairnDatabase
+import CairnProtocol
 import CairnQuery
 import CairnRaft
 import Logging
@@ -28,6 +29,7 @@ struct PeerListener: Sendable {
     let node: NodeID
     let link: LinkName
     let acquaintances: PeerAcquaintances
+    let levels: NodeLevels
     let inbox: any PeerInbox
     let barrier: PeerBarrier
     let logger: Logger
@@ -49,6 +51,8 @@ private final class IncomingPeer {
     private let listener: PeerListener
     private let channel: any Channel
     private var caller: (node: NodeID, purpose: LinkHello.Purpose)?
+    /// The level at which the caller speaks; nil before its second frame.
+    private var agreed: Level?
     /// Answers that have not left yet.
     private var outgoing = ByteBuffer()
     private let longAnswers: LongCalls
@@ -83,15 +87,32 @@ private final class IncomingPeer {
                 node, folder: hello.folder, isMember: listener.inbox.isMember(node))
             caller = (node, hello.purpose)
         } catch {
-            var buffer = channel.allocator.buffer(capacity: LinkFrame.headerByteCount + error.encoded.count)
-            LinkFrame.append(kind: .refusal, payload: error.encoded, to: &buffer)
-            channel.writeAndFlush(buffer, promise: nil)
-            throw error
+            throw tell(error)
         }
+    }
+
+    /// Takes in the caller's offer of levels, and turns it away when it is too old or too new, or has become too old.
+    private func agree(on frame: LinkFrame, with peer: NodeID) throws(LinkRefusal) {
+        do throws(LinkRefusal) {
+            guard let level = agreed, frame.kind != .ping else {
+                return agreed = try listener.levels.hear(frame, from: peer)
+            }
+            guard level < listener.levels.level else { return }
+        } catch {
+            throw tell(error)
+        }
+        // The caller dials again, and hears why when its offer is refused.
+        throw LinkRefusal(reason: "the cluster has risen to level \(listener.levels.level), which it does not know")
+    }
+
+    private func tell(_ refusal: LinkRefusal) -> LinkRefusal {
+        channel.writeAndFlush(LinkFrame.buffer(kind: .refusal, payload: refusal.encoded), promise: nil)
+        return refusal
     }
 
     func receive(_ frame: LinkFrame) throws {
         guard let caller else { return try admit(frame) }
+        try agree(on: frame, with: caller.node)
         // Also while the link is cut, or the pieces behind the cut would lack their beginning.
         let whole = frame.kind == .piece ? try longRequest.add(frame.payload) : nil
         guard !listener.barrier.stopsReceiving(from: caller.node) else { return }

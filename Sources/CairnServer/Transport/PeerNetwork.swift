@@ -29,9 +29,11 @@ final class PeerNetwork: Sendable {
     private let shared: NodeShared
     private let peers = Mutex<[NodeID: Peer]>([:])
     private let liveness = PeerLiveness()
+    let levels: NodeLevels
 
     init(identity: NodeIdentity, loops: [NodeLoop], deputy: Deputy, barrier: PeerBarrier, shared: NodeShared) {
         self.identity = identity
+        levels = NodeLevels(node: identity.node, newest: shared.configuration.newestLevel, level: identity.level)
         self.loops = loops
         deputyLoop = deputy.eventLoop
         self.barrier = barrier
@@ -71,7 +73,7 @@ final class PeerNetwork: Sendable {
                 hello: LinkHello(
                     purpose: purpose, sender: identity.node.rawValue, receiver: node.id.rawValue,
                     folder: identity.folder, cluster: identity.link.text),
-                barrier: barrier, logger: shared.logger, liveness: liveness,
+                barrier: barrier, logger: shared.logger, liveness: liveness, levels: levels,
                 onConnect: { connection in
                     // The peer may have voted this node into a group without having heard where it is, and when the meta group has no
                     // leader nobody else can tell it.

@@ -1,4 +1,5 @@
 import CairnFiles
+import CairnProtocol
 import CairnRaft
 import CairnSharding
 import CairnSimulator
@@ -23,6 +24,8 @@ final class SimulatedMachine {
     /// Why the process cannot be started, where that is no fault of the code.
     private(set) var isBeyondRepair = false
     private(set) var starts = 0
+    /// Of the build that is installed.
+    var newestLevel = Level.first
     var random: SeededGenerator
 
     init(id: NodeID, simulation: Simulation, random: SeededGenerator) {

@@ -34,6 +34,7 @@ final class SimulatedProcess {
     private let readers: SimulatedReaders
     private var turnScheduled = false
     private var isWatchingLayout = false
+    private(set) var levels: ClusterLevel?
 
     init(machine: SimulatedMachine) throws {
         self.machine = machine
@@ -56,6 +57,11 @@ final class SimulatedProcess {
         try folders.removeUnfinished()
         let stored = try storedLayout()
         layout = stored ?? layout
+        if simulation.plan.upgrades {
+            let level = try machine.disk.exists("level") ? machine.disk.contents(of: "level", limit: 1)[0] : 1
+            levels = ClusterLevel(
+                node: node, known: .first...machine.newestLevel, level: Level(rawValue: UInt16(level)), release: "test")
+        }
         let log = try SharedLog.open(directory: "raft", fileSystem: machine.disk, options: simulation.logOptions)
         self.log = log
         try folders.finishLeaving(log)
@@ -131,6 +137,7 @@ final class SimulatedProcess {
     private func scheduleSecond() {
         schedule(after: machine.clock.trueDuration(simulation.secondNanoseconds)) { [unowned self] in
             router.tick()
+            followLevel()
             for group in groupsInOrder { group.tick() }
             keepReplicas()
             watchLayout()
@@ -206,6 +213,7 @@ final class SimulatedProcess {
     private func openGroup(_ group: GroupID) throws -> DataGroup {
         var options = simulation.databaseOptions
         options.cursorSeed = machine.random.next()
+        options.newestLevel = machine.newestLevel
         let (disk, background, engineOptions) = (machine.disk, background, simulation.engineOptions)
         return try DataGroup(
             group: group, node: node, directory: folders.path(of: group), fileSystem: disk, clock: clock,
@@ -213,6 +221,30 @@ final class SimulatedProcess {
             databaseOptions: options
         ) { directory in
             try Engine.open(directory: directory, fileSystem: disk, options: engineOptions, background: background)
+        }
+    }
+
+    /// As `NodeLoop.followLevel`, with the pings that carry offers.
+    private func followLevel() {
+        guard levels != nil else { return }
+        if let next = levels?.next(in: layout),
+            (try? machine.disk.replace("level", with: [UInt8(next.rawValue)])) != nil
+        {
+            levels?.rise(to: next)
+        }
+        guard let levels else { return }
+        for group in groupsInOrder { group.clusterLevel = levels.level }
+        let bytes = machine.newestLevel == .first ? [] : levels.offer.encoded
+        for peer in simulation.machines where peer !== machine && !simulation.network.isCut(from: node, to: peer.id) {
+            simulation.schedule(after: machine.random.next() % 20_000_000) { [weak process = peer.process, node] in
+                process?.run { process?.hear(bytes, from: node) }
+            }
+        }
+    }
+
+    private func hear(_ offer: [UInt8], from peer: NodeID) {
+        do { try levels?.hear(LevelOffer(decoding: offer[...]), from: peer) } catch {
+            simulation.fail("\(node) turns a peer away in the middle of an upgrade: \(error)")
         }
     }
 

@@ -40,6 +40,8 @@ struct Plan {
     var encrypts = false
     /// Whether collections begin whole in one group and are spread while clients work.
     var spreads = false
+    /// Whether nodes begin at the first level, and are upgraded one by one while the faults last. Not drawn.
+    var upgrades = false
 
     init() {}
 

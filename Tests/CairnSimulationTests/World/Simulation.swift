@@ -176,6 +176,7 @@ final class Simulation {
         comeUp()
         if violation == nil { strike() }
         if violation == nil { mend() }
+        if violation == nil, plan.upgrades { checkUpgraded() }
         if violation == nil { verify() }
         for machine in machines { machine.kill() }
         return violation
@@ -191,6 +192,7 @@ final class Simulation {
         applyRates()
         workload.begin()
         scheduleFault()
+        if plan.upgrades { scheduleUpgrades() }
         pump(until: now + plan.faultNanoseconds)
     }
 

@@ -1,0 +1,66 @@
+/// One node's part in raising the cluster's level: it hears offers, and says when the level may rise.
+///
+/// The level rises to what all nodes know, or to what a peer has risen to already. It never sinks, so nodes need no
+/// vote to agree on it. A node that is lost is not waited for: if it comes back too old, it is turned away.
+///
+/// - Invariant: ``level`` never decreases, and is one that this node knows.
+public struct ClusterLevel: Sendable {
+    /// Why two nodes cannot work together. The sentence is about the peer.
+    public struct Mismatch: Error, Hashable, Sendable {
+        public let reason: String
+    }
+
+    public let node: NodeID
+    /// What this node tells its peers.
+    public private(set) var offer: LevelOffer
+    private var peers: [NodeID: LevelOffer] = [:]
+
+    /// - Parameter level: what the node's disk remembers.
+    public init(node: NodeID, known: ClosedRange<Level>, level: Level, release: String) {
+        precondition(level <= known.upperBound, "a folder at level \(level) was opened at \(known.upperBound)")
+        self.node = node
+        offer = LevelOffer(known: known, cluster: level, release: release)
+    }
+
+    public var level: Level { offer.cluster }
+
+    /// Takes in a peer's offer, in place of its last one.
+    ///
+    /// - Throws: when no level suits both nodes and the cluster.
+    public mutating func hear(_ theirs: LevelOffer, from peer: NodeID) throws(Mismatch) {
+        peers[peer] = nil
+        let name = "node \(peer.rawValue) (\(theirs.release.map { "Cairn \($0)" } ?? "a release that names no level"))"
+        let needed = max(level, offer.known.lowerBound)
+        guard theirs.known.upperBound >= needed else {
+            throw Mismatch(
+                reason:
+                    "\(name) is too old: it knows levels up to \(theirs.known.upperBound), and node \(node.rawValue) "
+                    + "needs level \(needed); upgrade node \(peer.rawValue), or raise its node.level")
+        }
+        let asked = max(theirs.cluster, theirs.known.lowerBound)
+        guard asked <= offer.known.upperBound else {
+            throw Mismatch(
+                reason: "\(name) is too new: it needs level \(asked), and node \(node.rawValue) knows levels up to "
+                    + "\(offer.known.upperBound); upgrade node \(node.rawValue), or raise its node.level")
+        }
+        peers[peer] = theirs
+    }
+
+    /// The level at which this node speaks with a peer: the older of their two newest. Nil before its offer.
+    public func agreed(with peer: NodeID) -> Level? {
+        peers[peer].map { min($0.known.upperBound, offer.known.upperBound) }
+    }
+
+    /// The level to rise to; nil while it stays. Put it on the disk first, and then call ``rise(to:)``.
+    public func next(in layout: ClusterLayout) -> Level? {
+        let others = layout.nodes.filter { $0.id != node && $0.state != .lost }
+        let knownToAll = others.reduce(offer.known.upperBound) { min($0, agreed(with: $1.id) ?? .first) }
+        let reached = peers.values.reduce(knownToAll) { max($0, $1.cluster) }
+        return reached > level ? reached : nil
+    }
+
+    public mutating func rise(to level: Level) {
+        precondition(level <= offer.known.upperBound, "level \(level) is not known here")
+        offer.cluster = max(offer.cluster, level)
+    }
+}
