@@ -1,7 +1,7 @@
 /// The moment at which a write takes effect, and the moment at which a read looks.
 ///
-/// The engine only compares versions; Cairn uses a hybrid logical clock (48 bits of milliseconds, 16 bits of counter), a
-/// program that embeds the engine may as well count. Versions of successive batches never decrease.
+/// The engine only compares versions; Cairn uses a hybrid logical clock (48 bits of milliseconds, 16 bits of counter),
+/// a program that embeds the engine may as well count. Versions of successive batches never decrease.
 public struct Version: RawRepresentable, Hashable, Comparable, Sendable, CustomStringConvertible {
     public let rawValue: UInt64
 

@@ -2,8 +2,8 @@ import CairnBSON
 import CairnDatabase
 import CairnStorage
 
-// Requests whose blocks are not in memory, or that look at many documents, wait among the readers, so that neither the loop
-// nor the requests behind them do.
+// Requests whose blocks are not in memory, or that look at many documents, wait among the readers, so that neither the
+// loop nor the requests behind them do.
 extension DataGroup {
     /// How far an evaluation may go where it stands.
     var readMode: ReadMode { readers == nil ? .any : .cacheOnly }
@@ -35,8 +35,8 @@ extension DataGroup {
         }
     }
 
-    /// Ends the read that came with a number, if it is still under way, or the write that is to go on. It is answered with an error, and
-    /// its cursor is closed.
+    /// Ends the read that came with a number, if it is still under way, or the write that is to go on. It is answered
+    /// with an error, and its cursor is closed.
     func interrupt(_ request: GroupRequest) -> GroupReply {
         guard let token = InterruptBody(request.body).token else {
             return InterruptBody.reply(wasFound: false)

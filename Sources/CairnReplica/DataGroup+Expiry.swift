@@ -1,9 +1,10 @@
 import CairnBSON
 import CairnDatabase
 
-// Documents whose time is over are deleted by the group that has them: its leader goes over the indexes that say so about
-// once a minute, in steps that each are one request like a client's. What a step may delete is decided when it is asked for,
-// by the clock of the moment. A leader that loses office finds its request refused, and its successor begins a pass of its own.
+// Documents whose time is over are deleted by the group that has them: its leader goes over the indexes that say so
+// about once a minute, in steps that each are one request like a client's. What a step may delete is decided when it is
+// asked for, by the clock of the moment. A leader that loses office finds its request refused, and its successor begins
+// a pass of its own.
 extension DataGroup {
     /// The state of the pass over the indexes.
     struct ExpiryPass {
@@ -58,8 +59,8 @@ extension DataGroup {
                 expiry.deleted += ExpireDocumentsReply(reply.body).deleted
                 hasMore = ExpireDocumentsReply(reply.body).hasMore
             }
-            // An index that is gone, changed or out of reach is met again in the next pass, as it is then. The next step is
-            // asked for with the next tick, or at once while there is something to delete.
+            // An index that is gone, changed or out of reach is met again in the next pass, as it is then. The next
+            // step is asked for with the next tick, or at once while there is something to delete.
             if !hasMore, !expiry.steps.isEmpty { expiry.steps.removeFirst() }
             nextExpiryStep()
         }

@@ -19,7 +19,8 @@ extension DataGroup {
         !request.operation.isWrite && request.operation != .closeVersion && role.isLeader && isIdle
     }
 
-    /// Whether ``flush()`` would get anything done now. Ask again after the host's flush: it applies what lets others go on.
+    /// Whether ``flush()`` would get anything done now. Ask again after the host's flush: it applies what lets others
+    /// go on.
     public var needsFlush: Bool {
         if !deliveries.isEmpty || canPropose { return true }
         if database.isLeading, room.hasHeld(through: database.appliedPosition) { return true }
@@ -49,8 +50,8 @@ extension DataGroup {
         }
     }
 
-    /// To be called about once a second: closes idle cursors and, on the leader, lets go of old retryable writes' results and
-    /// of documents whose time is over, and finishes indexes that nobody fills.
+    /// To be called about once a second: closes idle cursors and, on the leader, lets go of old retryable writes'
+    /// results and of documents whose time is over, and finishes indexes that nobody fills.
     public func tick() {
         database.closeIdleCursors(context)
         database.checkBackgroundWork()
@@ -203,8 +204,8 @@ extension DataGroup {
             do throws(GroupProposalError) {
                 lastProposed = try consensus.propose(proposal.payload, in: group).index
             } catch {
-                // What was taken is lost to the tip, so the tip is lost. Nothing of it was appended; what went before is
-                // under way and may commit.
+                // What was taken is lost to the tip, so the tip is lost. Nothing of it was appended; what went before
+                // is under way and may commit.
                 return dropTip("the log did not take an entry: \(error)")
             }
             if proposal.payload.count >= WriteShare.largeDocumentBytes {
@@ -215,8 +216,8 @@ extension DataGroup {
         }
     }
 
-    /// Slows proposals down while the engine is behind with its flushes and compactions, and holds them back when it cannot
-    /// take more: the tablet's memory is bounded by what is proposed, since nothing that is committed may wait.
+    /// Slows proposals down while the engine is behind with its flushes and compactions, and holds them back when it
+    /// cannot take more: the tablet's memory is bounded by what is proposed, since nothing that is committed may wait.
     ///
     /// - Returns: whether nothing may be proposed now.
     private func throttle() -> Bool {

@@ -2,7 +2,8 @@ import CairnDatabase
 import CairnReplication
 
 extension DataGroup {
-    /// The collections that this leader's group has whole, and that are to be spread because they have more than `bytes` of its tables.
+    /// The collections that this leader's group has whole, and that are to be spread because they have more than
+    /// `bytes` of its tables.
     public func outgrown(_ bytes: UInt64) -> [(collection: CollectionDescriptor, bytes: UInt64)] {
         guard role.isLeader else { return [] }
         return database.collections(largerThan: bytes).filter { collection, _ in

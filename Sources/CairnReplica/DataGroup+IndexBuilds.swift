@@ -1,9 +1,9 @@
 import CairnBSON
 import CairnDatabase
 
-// An index is filled by the router that was told to make it, step by step. When that router dies, the leader of each group goes on:
-// the index is in the catalog, clients see it, and writes maintain it already, so it must be finished. Both may build for a while; a
-// step that is done twice writes nothing twice.
+// An index is filled by the router that was told to make it, step by step. When that router dies, the leader of each
+// group goes on: the index is in the catalog, clients see it, and writes maintain it already, so it must be finished.
+// Both may build for a while; a step that is done twice writes nothing twice.
 extension DataGroup {
     /// The indexes that nobody seems to fill, and the one that is being filled.
     struct IndexBuilds {
@@ -62,7 +62,8 @@ extension DataGroup {
             indexBuilds.isUnderWay = false
             guard case .success(let reply) = result, let next = StepReply(reply.body).resume
             else {
-                // Finished, or not to be had now: documents that a unique index cannot have, a new epoch, a lost office.
+                // Finished, or not to be had now: documents that a unique index cannot have, a new epoch, a lost
+                // office.
                 indexBuilds.waitingSince[index] = clock.nanoseconds
                 return
             }

@@ -78,7 +78,8 @@ extension DataGroup: ReplicatedStateMachine {
         return (LogIndex(rawValue: mark), lent)
     }
 
-    /// Takes the snapshot's files into a directory of their own, and then says with one atomic write that this is the tablet.
+    /// Takes the snapshot's files into a directory of their own, and then says with one atomic write that this is the
+    /// tablet.
     public func install(from directory: String) throws {
         precondition(!role.isLeader, "a leader installs no snapshot")
         if options.defects.contains(.omitTableFromSnapshot) {
@@ -99,8 +100,8 @@ extension DataGroup: ReplicatedStateMachine {
         return database.damage.map { "\($0)" }
     }
 
-    /// What was written down about the damage of the tablet in a group's directory, which need not be open; nil when there
-    /// is none.
+    /// What was written down about the damage of the tablet in a group's directory, which need not be open; nil when
+    /// there is none.
     public static func notedDamage(in directory: String, _ fileSystem: any FileSystem) throws -> String? {
         try TabletDirectory.notedDamage(in: directory, fileSystem)
     }

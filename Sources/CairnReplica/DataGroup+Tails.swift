@@ -2,8 +2,8 @@ import CairnBSON
 import CairnDatabase
 import CairnQuery
 
-// A read at the end of a capped collection may wait for what comes next. It is asked for again when an insertion has been
-// applied, and not before; when its time is over, it answers that nothing came.
+// A read at the end of a capped collection may wait for what comes next. It is asked for again when an insertion has
+// been applied, and not before; when its time is over, it answers that nothing came.
 extension DataGroup {
     /// How long a read is ready to wait; nil for one that is not.
     func patience(of request: GroupRequest) -> UInt64? {

@@ -10,15 +10,15 @@ import DequeModule
 
 /// One replica of one group: the database under the log, and the requests that wait for it.
 ///
-/// A **read** is evaluated at once when the leader's lease is valid and everything it must see is applied, and its answer
-/// given before ``execute(_:completion:)`` returns; otherwise leadership is confirmed by a round of messages first. What is
-/// not in memory, or takes long, is read on a ``ReaderPool`` meanwhile; a write that needs the disk has its blocks fetched
-/// there and is evaluated when it has them.
+/// A **read** is evaluated at once when the leader's lease is valid and everything it must see is applied, and its
+/// answer given before ``execute(_:completion:)`` returns; otherwise leadership is confirmed by a round of messages
+/// first. What is not in memory, or takes long, is read on a ``ReaderPool`` meanwhile; a write that needs the disk has
+/// its blocks fetched there and is evaluated when it has them.
 ///
-/// A **write** is evaluated at once against the tip. All writes of a turn of the loop become one log entry, and so do all that
-/// arrive while ``DataGroupOptions/entriesInFlight`` entries are on their way: the more load, the larger the entries. An
-/// answer is held back until the entry that it rests on has been applied here, so after a majority has it on disk. When
-/// the role is lost before, the outcome is unknown and the answer says so (`.unavailable`).
+/// A **write** is evaluated at once against the tip. All writes of a turn of the loop become one log entry, and so do
+/// all that arrive while ``DataGroupOptions/entriesInFlight`` entries are on their way: the more load, the larger the
+/// entries. An answer is held back until the entry that it rests on has been applied here, so after a majority has it
+/// on disk. When the role is lost before, the outcome is unknown and the answer says so (`.unavailable`).
 ///
 /// Its shell calls, on the group's loop: ``execute(_:completion:)`` for each request, ``flush()`` and then the host's
 /// `flush()` once a turn unless the group ``isIdle``, and both again while ``needsFlush`` says so. Answers are given in
@@ -136,8 +136,8 @@ public final class DataGroup {
         database = try openDatabase(try TabletDirectory.makeStandIn(in: directory, fileSystem))
     }
 
-    /// The path at which a group's tablet is opened, for shells that open it ahead of the group; nil when that would be a
-    /// damaged one.
+    /// The path at which a group's tablet is opened, for shells that open it ahead of the group; nil when that would be
+    /// a damaged one.
     ///
     /// - Parameter directory: the group's own, which is made when it is not there.
     public static func tablet(in directory: String, _ fileSystem: any FileSystem) throws -> String? {
@@ -271,8 +271,8 @@ public final class DataGroup {
         }
     }
 
-    /// As ``refusal(of:_:)`` for what was begun while there was room. An update of many documents would else go on, part by part, until
-    /// nothing is left of the reserve.
+    /// As ``refusal(of:_:)`` for what was begun while there was room. An update of many documents would else go on,
+    /// part by part, until nothing is left of the reserve.
     func refusalToGoOn(_ waiting: Waiting) -> GroupFailure? {
         let request = waiting.request
         // What else was begun ends soon; a large document that still waits does not on a full disk.

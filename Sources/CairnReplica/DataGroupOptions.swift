@@ -2,18 +2,20 @@ import CairnDefects
 
 /// How a replica takes requests and turns them into log entries.
 public struct DataGroupOptions: Hashable, Sendable {
-    /// Entries that are proposed at once and not yet applied, while requests trickle in. Above it requests gather, so that
-    /// entries grow with the load instead of multiplying.
+    /// Entries that are proposed at once and not yet applied, while requests trickle in. Above it requests gather, so
+    /// that entries grow with the load instead of multiplying.
     public var entriesInFlight = 2
-    /// Batches of the node's log on their way to the disk above which requests gather: the disk takes one at a time, and what
-    /// waits for it anyway may as well become one entry and one message.
+    /// Batches of the node's log on their way to the disk above which requests gather: the disk takes one at a time,
+    /// and what waits for it anyway may as well become one entry and one message.
     public var logBatchesInFlight = 2
-    /// Bytes of gathered requests above which an entry goes out however many are in flight, and without waiting for the requests
-    /// behind them: followers and disks work on it while those are evaluated. Smaller entries cost more than they save.
+    /// Bytes of gathered requests above which an entry goes out however many are in flight, and without waiting for the
+    /// requests behind them: followers and disks work on it while those are evaluated. Smaller entries cost more than
+    /// they save.
     public var batchBytes = 64 << 10
     /// Bytes of entries in flight above which nothing more is proposed. Below the host's own limit, which refuses.
     public var bytesInFlightMax = 8 << 20
-    /// The pause after an entry when the engine can hardly take more, in nanoseconds; it grows with the engine's pressure.
+    /// The pause after an entry when the engine can hardly take more, in nanoseconds; it grows with the engine's
+    /// pressure.
     public var throttleNanosecondsMax = 20_000_000.0
     /// Requests that wait for anything; one more is refused, and its router tries again a little later.
     public var requestsMax = 20_000

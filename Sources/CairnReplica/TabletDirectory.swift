@@ -2,9 +2,9 @@ import CairnFiles
 
 /// Which directory below a group's own is its tablet.
 ///
-/// It is `tablet`, until a snapshot replaced it: then it is `tablet-N`, and the file `TABLET` says so. The file is replaced
-/// atomically, so that after a power cut the tablet is the old one or the new one; whatever the file does not name is
-/// a leftover.
+/// It is `tablet`, until a snapshot replaced it: then it is `tablet-N`, and the file `TABLET` says so. The file is
+/// replaced atomically, so that after a power cut the tablet is the old one or the new one; whatever the file does not
+/// name is a leftover.
 enum TabletDirectory {
     private static let pointer = "TABLET"
     private static let first = "tablet"

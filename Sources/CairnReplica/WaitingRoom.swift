@@ -13,7 +13,8 @@ import DequeModule
 ///   order of their places.
 struct WaitingRoom {
     enum Condition {
-        /// That position of the tip is applied. Then the answer is given, or without one the request is evaluated again.
+        /// That position of the tip is applied. Then the answer is given, or without one the request is evaluated
+        /// again.
         case applied(TipPosition, answer: GroupAnswer? = nil, wrote: Bool = false)
         /// Writes can be evaluated in this term, and the loop has time for one.
         case term

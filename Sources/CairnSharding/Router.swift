@@ -4,20 +4,22 @@ import CairnQuery
 /// Carries out the commands of clients: finds out which groups a command concerns, asks them, and puts their answers
 /// together as MongoDB would have answered.
 ///
-/// It holds no socket, clock or thread: groups are reached through a ``GroupGateway``, time through a ``RouterClock``. One
-/// router serves all the connections of one event loop, whose commands interleave at every `await`; it is used by nobody
-/// else, so its state needs no lock. Commands of one connection may overlap; a driver sends them one by one.
+/// It holds no socket, clock or thread: groups are reached through a ``GroupGateway``, time through a ``RouterClock``.
+/// One router serves all the connections of one event loop, whose commands interleave at every `await`; it is used by
+/// nobody else, so its state needs no lock. Commands of one connection may overlap; a driver sends them one by one.
 ///
-/// What a client never sees: a leader that moved, a group between two leaders (until the command's deadline), a collection
-/// that changed its epoch or was dropped and made again. Each request is repeated only where a repetition cannot act
-/// twice: reads, and writes that carry a ``SessionStamp``; every write carries one, the client's or the router's own.
+/// What a client never sees: a leader that moved, a group between two leaders (until the command's deadline), a
+/// collection that changed its epoch or was dropped and made again. Each request is repeated only where a repetition
+/// cannot act twice: reads, and writes that carry a ``SessionStamp``; every write carries one, the client's or the
+/// router's own.
 public final class Router {
     public private(set) var layout: ClusterLayout
     public private(set) var options: RouterOptions
     let caller: GroupCaller
     let clock: any RouterClock
     let random: () -> UInt64
-    /// Where pipelines meet and long arguments are read, so that no other command of the loop waits for them; nil: here.
+    /// Where pipelines meet and long arguments are read, so that no other command of the loop waits for them; nil:
+    /// here.
     let workers: (any ReaderPool)?
     /// Where pipelines that meet here put what does not fit into memory; nil makes that an error.
     public var spill: (any SpillStore)?
@@ -30,14 +32,15 @@ public final class Router {
     var readMemory = ReadMemory()
     /// How far the index builds have come that commands of this router wait for.
     public internal(set) var indexBuilds = IndexBuildTable()
-    /// Of the collections that changed lately, the epoch that all their groups have been told; see ``resumeCatalogWork()``.
+    /// Of the collections that changed lately, the epoch that all their groups have been told; see
+    /// ``resumeCatalogWork()``.
     var installed: [CollectionID: UInt64] = [:]
     /// Collections that were being copied when this router looked; see ``isAbandoned(_:)``.
     var standing: [CollectionID: StandingCopy] = [:]
     private var objectIDs: ObjectIDGenerator
 
-    /// - Parameter random: seeds ids of objects, cursors and sessions, which must differ between routers; unpredictable in
-    ///   production, since whoever guesses a cursor's id could read it.
+    /// - Parameter random: seeds ids of objects, cursors and sessions, which must differ between routers; unpredictable
+    ///   in production, since whoever guesses a cursor's id could read it.
     public init(
         layout: ClusterLayout, gateway: any GroupGateway, clock: any RouterClock,
         options: RouterOptions = RouterOptions(), workers: (any ReaderPool)? = nil,

@@ -2,8 +2,8 @@ import CairnQuery
 
 /// How a router behaves. Times are nanoseconds, sizes bytes.
 public struct RouterOptions: Sendable {
-    /// How long a command waits for a group that does not answer, when it does not say (`maxTimeMS`): elections pass within it. One that
-    /// does not read or change many documents takes no longer altogether.
+    /// How long a command waits for a group that does not answer, when it does not say (`maxTimeMS`): elections pass
+    /// within it. One that does not read or change many documents takes no longer altogether.
     public var commandNanoseconds: UInt64 = 15_000_000_000
     /// How much longer it may take for each statement of a write: a disk may be slow, and a batch may have 100,000.
     public var statementNanoseconds: UInt64 = 1_000_000
@@ -33,13 +33,14 @@ public struct RouterOptions: Sendable {
     public var stepsAtOnce = 20_000
     /// Bytes of a filter or a pipeline that are read where the command stands; longer ones are read apart.
     public var argumentBytesAtOnce = 16 << 10
-    /// Whether a scan over several groups reads all of them at one version. While they are written to, that costs a round trip
-    /// before the first batch.
+    /// Whether a scan over several groups reads all of them at one version. While they are written to, that costs a
+    /// round trip before the first batch.
     public var scansReadOneVersion = true
     /// Whether a short query over several groups is answered by one node that has replicas of all of them.
     public var readsJointly = true
-    /// How large a collection gets, in bytes of its group's tables, before it is spread over all groups (``DataGroup/outgrown(_:)``). Until
-    /// then it is whole in the group that its database has. 0 spreads every new collection from the start.
+    /// How large a collection gets, in bytes of its group's tables, before it is spread over all groups
+    /// (``DataGroup/outgrown(_:)``). Until then it is whole in the group that its database has. 0 spreads every new
+    /// collection from the start.
     public var spreadAtBytes: UInt64 = 0
     /// Bytes of documents sent to one group in one request; larger batches go in several.
     public var requestBytesMax = 4 << 20

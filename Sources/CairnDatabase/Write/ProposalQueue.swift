@@ -1,7 +1,7 @@
 import CairnStorage
 
-/// The log entries of one term on their way from the evaluator to the tablet: the batch that is open, the proposals that
-/// are closed and not taken, and all that are not applied yet.
+/// The log entries of one term on their way from the evaluator to the tablet: the batch that is open, the proposals
+/// that are closed and not taken, and all that are not applied yet.
 ///
 /// - Invariant: positions count the proposals from 1 without gaps, and versions ascend with them.
 struct ProposalQueue {

@@ -16,9 +16,9 @@ public struct Chunk: Hashable, Sendable {
 
 /// Everything the cluster knows about one collection, at one epoch.
 ///
-/// The meta group owns descriptors and raises the epoch with every change; a data group keeps the copy that it was given
-/// last in its own log. As a document: `{_id: id, uuid, db, name, epoch: int64, options, indexes: […], nextIndexID,
-/// shardKey, placement, chunks: [{from, to, group}], clustered?, sealed?, retriesUntil?: date}`.
+/// The meta group owns descriptors and raises the epoch with every change; a data group keeps the copy that it was
+/// given last in its own log. As a document: `{_id: id, uuid, db, name, epoch: int64, options, indexes: […],
+/// nextIndexID, shardKey, placement, chunks: [{from, to, group}], clustered?, sealed?, retriesUntil?: date}`.
 ///
 /// - Invariant: chunks are sorted, disjoint, and cover every slot.
 /// - Invariant: no two indexes share an id, and every id is below ``nextIndexID``.
@@ -47,14 +47,15 @@ public struct CollectionDescriptor: Hashable, Sendable {
     public var shardKey: Document
     public var placement: Placement
     public var chunks: [Chunk]
-    /// Whether a group keeps its documents in the order of their `_id`, under slot 0, instead of that of their slots: what is
-    /// written one after the other lies together, and ranges of `_id` can be read. Given once; collections of early builds have
-    /// the other order.
+    /// Whether a group keeps its documents in the order of their `_id`, under slot 0, instead of that of their slots:
+    /// what is written one after the other lies together, and ranges of `_id` can be read. Given once; collections of
+    /// early builds have the other order.
     public let isClustered: Bool
     /// Whether its groups refuse writes, because it is being copied.
     public var isSealed = false
-    /// In a collection that took another's place: until when a client may try a write again that the groups of the other one have
-    /// carried out, in milliseconds since 1970. Its own group looks for such writes among the sessions that came with the copy.
+    /// In a collection that took another's place: until when a client may try a write again that the groups of the
+    /// other one have carried out, in milliseconds since 1970. Its own group looks for such writes among the sessions
+    /// that came with the copy.
     public var retriesUntil: Int64?
 
     public init(

@@ -30,8 +30,8 @@ public struct CollectionID: RawRepresentable, Hashable, Comparable, Sendable, Cu
 
 /// The number of an index within its collection.
 ///
-/// Zero is the place of the documents themselves, filed under slot and `_id`. Numbers are never used twice in the life of
-/// a collection: entries of a dropped index may still be read by a cursor of an older version, and must not pass for
+/// Zero is the place of the documents themselves, filed under slot and `_id`. Numbers are never used twice in the life
+/// of a collection: entries of a dropped index may still be read by a cursor of an older version, and must not pass for
 /// entries of a younger index.
 public struct IndexID: RawRepresentable, Hashable, Comparable, Sendable, CustomStringConvertible {
     public let rawValue: UInt16

@@ -13,7 +13,8 @@ public struct IndexDescriptor: Hashable, Sendable {
     public var isSparse: Bool
     /// Only documents that match are in the index.
     public var partialFilter: Document?
-    /// What else the user gave (`hidden`, `expireAfterSeconds`, `wildcardProjection`…), returned by listIndexes as it is.
+    /// What else the user gave (`hidden`, `expireAfterSeconds`, `wildcardProjection`…), returned by listIndexes as it
+    /// is.
     public var options: Document
 
     public init(
@@ -41,7 +42,8 @@ public struct IndexDescriptor: Hashable, Sendable {
     /// The paths that an index on `$**` takes in or leaves out.
     public var wildcardProjection: Document? { options["wildcardProjection"]?.asDocument }
 
-    /// Whether only one group can keep it: documents with equal values are in one group only where `_id` is among the fields.
+    /// Whether only one group can keep it: documents with equal values are in one group only where `_id` is among the
+    /// fields.
     public var needsOneGroup: Bool { isUnique && !key.contains("_id") }
 
     public var document: Document {

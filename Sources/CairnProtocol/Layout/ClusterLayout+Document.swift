@@ -1,9 +1,9 @@
 public import CairnBSON
 
 extension ClusterLayout {
-    /// The layout as the meta group stores it and as nodes and routing clients ask for it: `{_id: "layout", version, replicas,
-    /// nextNode, nodes: [{id, client, peer, http, state, awaited}], groups: [{id, voters, preferredLeader, founders}],
-    /// replicasSet}`.
+    /// The layout as the meta group stores it and as nodes and routing clients ask for it: `{_id: "layout", version,
+    /// replicas, nextNode, nodes: [{id, client, peer, http, state, awaited}], groups: [{id, voters, preferredLeader,
+    /// founders}], replicasSet}`.
     public var document: Document {
         func list(_ nodes: [NodeID]) -> Value { .array(BSONArray(nodes.map { .int64(Int64($0.rawValue)) })) }
         let nodes = nodes.map { node -> Value in

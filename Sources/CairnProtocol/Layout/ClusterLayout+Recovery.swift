@@ -1,8 +1,8 @@
 extension ClusterLayout {
     /// The layout that a survivor goes on with alone: it is the only node, and the only voter of every group.
     ///
-    /// The number of recoveries is the upper half of ``version``, so that the result is newer than whatever the lost nodes may
-    /// have agreed on meanwhile.
+    /// The number of recoveries is the upper half of ``version``, so that the result is newer than whatever the lost
+    /// nodes may have agreed on meanwhile.
     ///
     /// - Returns: nil when the layout does not know the node.
     public func recovered(on survivor: NodeID) -> ClusterLayout? {

@@ -5,7 +5,8 @@ public struct NodeDescription: Hashable, Sendable {
         case active
         /// An operator wants it empty.
         case draining
-        /// It has not answered for so long that its replicas are made anew elsewhere. It is active again once it answers.
+        /// It has not answered for so long that its replicas are made anew elsewhere. It is active again once it
+        /// answers.
         case lost
     }
 
@@ -34,7 +35,8 @@ public struct NodeDescription: Hashable, Sendable {
 /// A group and the nodes that are to hold its replicas.
 public struct GroupDescription: Hashable, Sendable {
     public var id: GroupID
-    /// Where the replicas belong. Until its leader has carried a change out, the group's own configuration says otherwise.
+    /// Where the replicas belong. Until its leader has carried a change out, the group's own configuration says
+    /// otherwise.
     public var voters: [NodeID]
     /// The voter that leads when all is well, so that leaders are spread over the nodes.
     public var preferredLeader: NodeID
@@ -51,12 +53,13 @@ public struct GroupDescription: Hashable, Sendable {
 
 /// Which nodes and groups there are, and where replicas belong.
 ///
-/// The first one comes from the configuration, the same on every node. Later ones are in the meta group (``LayoutChange``),
-/// and every node and router takes the newest that it hears of.
+/// The first one comes from the configuration, the same on every node. Later ones are in the meta group
+/// (``LayoutChange``), and every node and router takes the newest that it hears of.
 ///
 /// - Invariant: group 0, the meta group, is there; the data groups are the others, in ascending order.
 public struct ClusterLayout: Hashable, Sendable {
-    /// Grows with every change; 0 is what the configuration says. The upper 32 bits count recoveries (``recovered(on:)``).
+    /// Grows with every change; 0 is what the configuration says. The upper 32 bits count recoveries
+    /// (``recovered(on:)``).
     public internal(set) var version: UInt64
     public internal(set) var nodes: [NodeDescription]
     public internal(set) var groups: [GroupDescription]
@@ -64,8 +67,8 @@ public struct ClusterLayout: Hashable, Sendable {
     public internal(set) var replicas: Int
     /// Whether ``replicas`` was set while the cluster ran.
     var isReplicaCountSet = false
-    /// The number of the next node that joins. Numbers are never given twice: a replica that lost its disk must not be taken
-    /// for the one that promised something.
+    /// The number of the next node that joins. Numbers are never given twice: a replica that lost its disk must not be
+    /// taken for the one that promised something.
     public internal(set) var nextNode: UInt64
 
     /// The groups that hold collections' documents, in ascending order.

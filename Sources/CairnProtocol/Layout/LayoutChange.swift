@@ -1,6 +1,7 @@
 public import CairnQuery
 
-/// What can be done to the nodes of a cluster. Each is a step from one layout to the next, which the meta group decides.
+/// What can be done to the nodes of a cluster. Each is a step from one layout to the next, which the meta group
+/// decides.
 public enum LayoutChange: Hashable, Sendable {
     /// Takes a node in, under the next number. One with the same peer address is taken to be the same node, so that the
     /// request may be repeated.

@@ -1,8 +1,9 @@
 extension ClusterLayout {
-    /// Puts every group's replicas on active nodes, and evens replicas and leaders out, with as few moves as that takes.
+    /// Puts every group's replicas on active nodes, and evens replicas and leaders out, with as few moves as that
+    /// takes.
     ///
-    /// A replica leaves its place only when its node may not keep it, or when another node has two fewer. The result depends
-    /// on the layout alone.
+    /// A replica leaves its place only when its node may not keep it, or when another node has two fewer. The result
+    /// depends on the layout alone.
     ///
     /// Where there are fewer active nodes than ``replicas``, each of them has a replica of every group.
     ///

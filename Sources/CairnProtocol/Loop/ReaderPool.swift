@@ -2,13 +2,13 @@
 ///
 /// The server implements it with a few threads, the simulation with its clock.
 public protocol ReaderPool: AnyObject {
-    /// Runs `work` on some thread and then `completion`, with what came of it, on the caller's loop; never before this call
-    /// has returned. What is under way when the pool ends may be dropped, with its completion.
+    /// Runs `work` on some thread and then `completion`, with what came of it, on the caller's loop; never before this
+    /// call has returned. What is under way when the pool ends may be dropped, with its completion.
     func run<Outcome: Sendable>(
         _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void)
 
-    /// As ``run(_:then:)``, for work that may take seconds of computing: kept apart, so that what is short does not wait
-    /// behind it.
+    /// As ``run(_:then:)``, for work that may take seconds of computing: kept apart, so that what is short does not
+    /// wait behind it.
     func runLong<Outcome: Sendable>(
         _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void)
 
@@ -17,7 +17,8 @@ public protocol ReaderPool: AnyObject {
     func runLookup<Outcome: Sendable>(
         _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void)
 
-    /// Whether the caller's loop has so much to read that the next query had better run here. To be asked once for each query.
+    /// Whether the caller's loop has so much to read that the next query had better run here. To be asked once for each
+    /// query.
     func takesOver() -> Bool
 
     /// The nanoseconds of ``RouterClock``, to be read on any thread.

@@ -35,12 +35,13 @@ public enum GroupFailure: Error, Sendable {
     case needsDescriptor(have: UInt64?)
     /// The collection was dropped; its id never comes back.
     case droppedCollection
-    /// Another try of the same numbered write has asked since, or another leader has come, which remembers no tries: ask all groups again
-    /// before you choose one.
+    /// Another try of the same numbered write has asked since, or another leader has come, which remembers no tries:
+    /// ask all groups again before you choose one.
     case claimLost
     /// The client's own mistake or a limit, with MongoDB's code.
     case error(QueryError)
-    /// The group cannot answer now, or cannot know whether the write will last (leadership lost while it was under way).
+    /// The group cannot answer now, or cannot know whether the write will last (leadership lost while it was under
+    /// way).
     case unavailable(String)
 }
 

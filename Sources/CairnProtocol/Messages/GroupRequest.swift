@@ -44,15 +44,16 @@ public struct GroupRequest: Sendable {
     /// The statement number of each element of `documents` (of the one statement, for findAndModify); empty means
     /// 0, 1, 2… Only meaningful beside ``session``.
     public var statementIDs: [Int32]
-    /// The router's number for this try of a write whose group is chosen by a search: the group must have been asked with it before
-    /// (``GroupOperation/checkExecuted``), see ``GroupFailure/claimLost``. Only meaningful beside ``session``.
+    /// The router's number for this try of a write whose group is chosen by a search: the group must have been asked
+    /// with it before (``GroupOperation/checkExecuted``), see ``GroupFailure/claimLost``. Only meaningful beside
+    /// ``session``.
     public var attempt: UInt64?
     /// The version to read at, for cursors that span groups; nil reads the newest applied state.
     public var readVersion: Version?
     /// The router's number for a read that it may want to end (``GroupOperation/interrupt``); nil for others.
     public var token: UInt64?
-    /// The groups that a `find` or `aggregate` is about, when one node is to read its replicas of them together (`JointRead`); empty
-    /// for the one that is asked.
+    /// The groups that a `find` or `aggregate` is about, when one node is to read its replicas of them together
+    /// (`JointRead`); empty for the one that is asked.
     public var groups: [GroupID]
     /// How long the sender still waits; 0 means without a limit.
     public var budgetMilliseconds: UInt32
@@ -154,8 +155,8 @@ public struct GroupRequest: Sendable {
 
     /// Reads a request that ``encoded()`` wrote; documents are slices of `bytes`, not copies.
     ///
-    /// - Parameter validating: whether the structure of the documents is checked to the last field. Turn it off only for
-    ///   bytes that this process validated already.
+    /// - Parameter validating: whether the structure of the documents is checked to the last field. Turn it off only
+    ///   for bytes that this process validated already.
     /// - Throws: ``ProtocolError``.
     public init(decoding bytes: ArraySlice<UInt8>, validating: Bool = true) throws(ProtocolError) {
         var reader = ByteReader(bytes)

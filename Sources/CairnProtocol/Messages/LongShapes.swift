@@ -1,9 +1,10 @@
 import CairnBSON
 
-/// Which queries turned out to be too long for the thread that others wait for, so that they are not begun there in vain each time.
+/// Which queries turned out to be too long for the thread that others wait for, so that they are not begun there in
+/// vain each time.
 ///
-/// Queries of one shape are mostly about as long as each other. Once one was tried in vain, only every so many of its shape are tried,
-/// until enough of those were short.
+/// Queries of one shape are mostly about as long as each other. Once one was tried in vain, only every so many of its
+/// shape are tried, until enough of those were short.
 package struct LongShapes {
     private struct Entry {
         let shape: UInt64

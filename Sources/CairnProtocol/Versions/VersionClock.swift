@@ -1,7 +1,7 @@
 /// A hybrid logical clock: the source of a group's versions.
 ///
-/// A version is 48 bits of wall-clock milliseconds and 16 bits of counter (Kulkarni and others, "Logical Physical Clocks",
-/// 2014). The clock only moves forward: past everything that it gave out or saw, whatever the wall clock says.
+/// A version is 48 bits of wall-clock milliseconds and 16 bits of counter (Kulkarni and others, "Logical Physical
+/// Clocks", 2014). The clock only moves forward: past everything that it gave out or saw, whatever the wall clock says.
 ///
 /// - Invariant: ``last`` never decreases, and ``next(nowMilliseconds:)`` is above it.
 public struct VersionClock: Hashable, Sendable {

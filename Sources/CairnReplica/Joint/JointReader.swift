@@ -5,10 +5,10 @@ import CairnStorage
 
 /// Carries out reads of several groups on the replicas of one node, whoever leads them (``JointRead``).
 ///
-/// Before it reads, the leaders close a version (``GroupOperation/closeVersion``) that is at or above all that was acknowledged, and the
-/// replicas here catch up with it. So such a read is as linearizable as one that the leaders answer, and sees all groups at one moment. One
-/// round of questions serves all reads that have come by the time it begins; those that come meanwhile share the next one, which is under way
-/// while the former ones read.
+/// Before it reads, the leaders close a version (``GroupOperation/closeVersion``) that is at or above all that was
+/// acknowledged, and the replicas here catch up with it. So such a read is as linearizable as one that the leaders
+/// answer, and sees all groups at one moment. One round of questions serves all reads that have come by the time it
+/// begins; those that come meanwhile share the next one, which is under way while the former ones read.
 ///
 /// - Note: not `Sendable`; it lives on one loop of the node, with the router whose connections it uses.
 public final class JointReader {
@@ -68,9 +68,9 @@ public final class JointReader {
         self.readers = readers
     }
 
-    /// Carries out a request that names its groups (``GroupRequest/groups``). `completion` is called once, never before this returns: with
-    /// the whole result, with ``GroupReply/isUnfinished``, or with a refusal. Except for a query's own errors the groups can be asked
-    /// one by one then.
+    /// Carries out a request that names its groups (``GroupRequest/groups``). `completion` is called once, never before
+    /// this returns: with the whole result, with ``GroupReply/isUnfinished``, or with a refusal. Except for a query's
+    /// own errors the groups can be asked one by one then.
     public func execute(_ request: GroupRequest, completion: @escaping (Result<GroupReply, GroupFailure>) -> Void) {
         guard request.operation == .find || request.operation == .aggregate, waiting.count < Self.waitingMax,
             // Each of them is asked, so what a peer may name is bounded by what there is.
@@ -149,7 +149,8 @@ public final class JointReader {
 
     // MARK: - Reading
 
-    /// Carries them out one after the other. Between them the loop sends what the next round asks, and answers what others do.
+    /// Carries them out one after the other. Between them the loop sends what the next round asks, and answers what
+    /// others do.
     private func carryOut(
         _ reads: ArraySlice<Waiting>, _ shares: [GroupShare], at version: Version, afterPause: Bool
     ) {

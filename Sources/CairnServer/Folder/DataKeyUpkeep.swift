@@ -5,8 +5,8 @@ import Foundation
 import Logging
 import Synchronization
 
-/// What a node does with its data keys beside using them: says which files are under which, writes again what is under old
-/// ones, and drops those that nothing needs any more. All of it reads or writes files, on threads of its own.
+/// What a node does with its data keys beside using them: says which files are under which, writes again what is under
+/// old ones, and drops those that nothing needs any more. All of it reads or writes files, on threads of its own.
 final class DataKeyUpkeep: Sendable {
     let keyring: Keyring
     private let directory: String

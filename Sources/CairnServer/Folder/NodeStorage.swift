@@ -93,8 +93,8 @@ final class NodeStorage: Sendable {
 
     /// Opens the folder, or makes it.
     ///
-    /// - Throws: ``ConfigurationError`` when another process uses the folder or it belongs to another node; what the log says
-    ///   when it is damaged.
+    /// - Throws: ``ConfigurationError`` when another process uses the folder or it belongs to another node; what the
+    ///   log says when it is damaged.
     static func open(_ configuration: NodeConfiguration, logger: Logger) throws -> NodeStorage {
         let plain = PosixFileSystem()
         let directory = configuration.dataDirectory

@@ -8,8 +8,8 @@ import Synchronization
 
 /// Tablets that were opened ahead of their groups, many at a time.
 ///
-/// Opening one means a handful of syncs, one after the other, and nearly all of it is waiting. A node with a thousand groups
-/// would wait for minutes on a slow disk; side by side, the waits of many become one.
+/// Opening one means a handful of syncs, one after the other, and nearly all of it is waiting. A node with a thousand
+/// groups would wait for minutes on a slow disk; side by side, the waits of many become one.
 final class PreparedTablets: Sendable {
     /// Openings at a time. They wait for the disk, not for a core.
     private static let threadCount = 32

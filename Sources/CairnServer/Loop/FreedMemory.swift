@@ -3,9 +3,9 @@ import NIOPosix
 
 /// Gives memory that the process has freed back to the system.
 ///
-/// glibc keeps it for the next request, in a heap for every few threads. Left to itself it learns from large pieces that it may keep 64 MiB
-/// unused at the end of each heap, and what lies between pieces in use it never gives back. Then a node that has answered large
-/// queries for a while holds a gigabyte more than it needs.
+/// glibc keeps it for the next request, in a heap for every few threads. Left to itself it learns from large pieces
+/// that it may keep 64 MiB unused at the end of each heap, and what lies between pieces in use it never gives back.
+/// Then a node that has answered large queries for a while holds a gigabyte more than it needs.
 struct FreedMemory {
     /// How much larger the process gets before a look through its heaps is worth while.
     static let growthBytes: UInt64 = 128 << 20

@@ -96,12 +96,13 @@ final class HostedReplicas {
         // Most reads are answered by now and leave nothing to do at the end of the turn.
         if replica.isDone(with: request) { return }
         list(replica)
-        // Followers and disks can begin with what makes a log entry while the rest of the turn's requests are evaluated.
+        // Followers and disks can begin with what makes a log entry while the rest of the turn's requests are
+        // evaluated.
         if replica.hasFullEntry, !isFlushing { flush() } else { setNeedsFlush() }
     }
 
-    /// What the replicas of some groups on this loop have, in their order, once all have come as far as they are to; nil when one has not in
-    /// time, or is not here.
+    /// What the replicas of some groups on this loop have, in their order, once all have come as far as they are to;
+    /// nil when one has not in time, or is not here.
     func shares(
         of wanted: [(group: GroupID, through: Version)], deadline: UInt64, completion: @escaping ([GroupShare]?) -> Void
     ) {

@@ -2,8 +2,8 @@ import Glibc
 
 /// Whether the machine has processors to spare, from what the kernel counts in the first line of `/proc/stat`.
 ///
-/// Other threads take work over from a busy loop only then: where all processors are at work anyhow, the way there and back is all that
-/// comes of it. What they do with work that they have taken over counts as idle, or that would end it.
+/// Other threads take work over from a busy loop only then: where all processors are at work anyhow, the way there and
+/// back is all that comes of it. What they do with work that they have taken over counts as idle, or that would end it.
 struct IdleCores {
     /// The share of all processors' time that has to be idle.
     private static let enough = 0.2
@@ -13,7 +13,8 @@ struct IdleCores {
 
     /// Takes in the counters, `cpu  USER NICE SYSTEM IDLE IOWAIT …` in ticks of 10 ms. To be called about every second.
     ///
-    /// - Parameter taken: for how long other threads worked on what they had taken over since the last call, in nanoseconds.
+    /// - Parameter taken: for how long other threads worked on what they had taken over since the last call, in
+    ///   nanoseconds.
     mutating func note(_ line: some StringProtocol, besides taken: UInt64 = 0) {
         let ticks = line.split(separator: " ").dropFirst().compactMap { UInt64($0) }
         guard line.hasPrefix("cpu "), ticks.count >= 4 else {

@@ -3,7 +3,8 @@ import NIOCore
 import NIOPosix
 import Synchronization
 
-/// The threads for long queries as helpers of one that is under way: as many as there are cores beside its own, whoever they help.
+/// The threads for long queries as helpers of one that is under way: as many as there are cores beside its own, whoever
+/// they help.
 final class LongQueryHelpers: QueryHelpers {
     private let threads: NIOThreadPool
     /// Helpers that are at work, or about to be.

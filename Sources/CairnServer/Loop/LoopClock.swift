@@ -47,7 +47,8 @@ final class LoopClock: RouterClock {
 
     /// Takes in that the loop is about to carry out a read.
     ///
-    /// - Returns: whether another thread had better do it: the loop is under pressure, and there is a processor for that thread.
+    /// - Returns: whether another thread had better do it: the loop is under pressure, and there is a processor for
+    ///   that thread.
     func beginRead() -> Bool {
         if !pressure.isInTurn {
             let bound = NIOLoopBound(self, eventLoop: eventLoop)

@@ -1,11 +1,12 @@
 /// Whether an event loop has so much to read that another thread had better take some of it over.
 ///
-/// That is so when it was at work for most of the last milliseconds, with reads that waited for each other and that each take long enough
-/// to be worth the way to another thread and back. Times are nanoseconds of one clock.
+/// That is so when it was at work for most of the last milliseconds, with reads that waited for each other and that
+/// each take long enough to be worth the way to another thread and back. Times are nanoseconds of one clock.
 struct LoopPressure {
     /// When the loop began with the reads of this turn; nil when it has none.
     private var turnBegan: UInt64?
-    /// What there was since `windowBegan`: turns with reads, reads, how many of them it carried out itself, and for how long.
+    /// What there was since `windowBegan`: turns with reads, reads, how many of them it carried out itself, and for how
+    /// long.
     private var windowBegan: UInt64 = 0
     private var turns: UInt64 = 0
     private var reads: UInt64 = 0

@@ -17,8 +17,8 @@ final class LoopReaderPool: ReaderPool {
     /// Short reads that the threads have not answered yet.
     private var underWay = 0
     private var isConcluding = false
-    /// One at a time is what a loop that is busy itself has others do. With more, the threads would take turns, and the loop would have
-    /// nothing to do.
+    /// One at a time is what a loop that is busy itself has others do. With more, the threads would take turns, and the
+    /// loop would have nothing to do.
     private static let underWayMax = 1
 
     init(

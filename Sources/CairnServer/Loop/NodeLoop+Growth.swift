@@ -5,7 +5,8 @@ import Logging
 
 extension NodeLoop {
     private static let pauseNanoseconds: UInt64 = 10_000_000_000
-    /// After a try that was in somebody's way, or found no room on another node's disk. At least: tries take a tenth of the time at most.
+    /// After a try that was in somebody's way, or found no room on another node's disk. At least: tries take a tenth of
+    /// the time at most.
     private static let longPauseNanoseconds: UInt64 = 60_000_000_000
 
     /// What a collection grows by from one look to the next while it is loaded in bulk. A copy would only slow that
@@ -20,7 +21,8 @@ extension NodeLoop {
         collection.groups.first.flatMap { replicas.groups[$0] }?.database.documentBytes(of: collection.id)
     }
 
-    /// Spreads the collections that have outgrown their groups, of those that are led here, one after the other. To be called every second.
+    /// Spreads the collections that have outgrown their groups, of those that are led here, one after the other. To be
+    /// called every second.
     func spreadOutgrown() {
         let limit = UInt64(shared.configuration.spreadAtBytes)
         guard limit > 0, shared.layout.dataGroups.count > 1, clock.nanoseconds >= looksForOutgrownAt, let router,

@@ -59,8 +59,8 @@ extension NodeLoop {
         }
     }
 
-    /// Makes replicas that could not be made before, gives up those whose group goes on without this node, and deletes what was
-    /// given up before. About once a second.
+    /// Makes replicas that could not be made before, gives up those whose group goes on without this node, and deletes
+    /// what was given up before. About once a second.
     func keepReplicas() {
         guard let host, let storage else { return }
         if owesReplicas { adopt(shared.layout) }
@@ -104,8 +104,8 @@ extension NodeLoop {
 
     // MARK: Watching
 
-    /// Looks for a newer layout in the meta group, and, where that group is led, after the other nodes. About once a second,
-    /// on the node's first loop.
+    /// Looks for a newer layout in the meta group, and, where that group is led, after the other nodes. About once a
+    /// second, on the node's first loop.
     func watchLayout() {
         guard index == 0, host != nil, let router, !isWatchingLayout else { return }
         isWatchingLayout = true
@@ -157,8 +157,8 @@ extension NodeLoop {
         shared.logger.notice("a third node is there: the cluster keeps three copies of everything from now on")
     }
 
-    /// On the meta group's leader: has the replicas of a node that is silent for too long made anew elsewhere, and takes it
-    /// back when it answers again.
+    /// On the meta group's leader: has the replicas of a node that is silent for too long made anew elsewhere, and
+    /// takes it back when it answers again.
     private func judgePeers(_ router: Router) async {
         let limit = UInt64(shared.configuration.rebuildAfterSeconds) * 1_000_000_000
         guard let peers, replicas.groups[.meta]?.role.isLeader == true else {

@@ -17,7 +17,8 @@ import Synchronization
 /// All of a node that lives on one event loop: connections, a router, and the replicas of some of the groups.
 ///
 /// The loop is this actor's executor, so whatever belongs to it is touched by one thread and needs no lock. The
-/// actor itself has what waits in tasks or reaches other loops; its state is in ``ClientSessions`` and ``HostedReplicas``.
+/// actor itself has what waits in tasks or reaches other loops; its state is in ``ClientSessions`` and
+/// ``HostedReplicas``.
 actor NodeLoop {
     nonisolated let eventLoop: any EventLoop
     /// The loop's place among those of the node.

@@ -6,8 +6,8 @@ struct Acceptor: Sendable {
     /// Connections that may wait to be accepted.
     let backlog: Int32
 
-    /// - Parameter setUp: sets the options of the port's purpose and adds its handlers, before anything is read. When it
-    ///   throws, the connection is closed.
+    /// - Parameter setUp: sets the options of the port's purpose and adds its handlers, before anything is read. When
+    ///   it throws, the connection is closed.
     func bind(
         _ endpoint: SocketEndpoint, group: any EventLoopGroup, setUp: @escaping @Sendable (any Channel) throws -> Void
     ) async throws -> any Channel {

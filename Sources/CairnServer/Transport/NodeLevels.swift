@@ -4,8 +4,8 @@ import Synchronization
 
 /// A node's ``ClusterLevel``, for all of its threads.
 ///
-/// An offer travels in a ping, behind ``LongCalls/takesPieces``, where releases that name no level do not look. A ping is
-/// the second frame of every peer connection, so a caller whose second frame has no offer is of such a release.
+/// An offer travels in a ping, behind ``LongCalls/takesPieces``, where releases that name no level do not look. A ping
+/// is the second frame of every peer connection, so a caller whose second frame has no offer is of such a release.
 final class NodeLevels: Sendable {
     private let state: Mutex<ClusterLevel>
     /// A copy, since it is asked for with each frame.

@@ -75,8 +75,8 @@ final class PeerNetwork: Sendable {
                     folder: identity.folder, cluster: identity.link.text),
                 barrier: barrier, logger: shared.logger, liveness: liveness, levels: levels,
                 onConnect: { connection in
-                    // The peer may have voted this node into a group without having heard where it is, and when the meta group has no
-                    // leader nobody else can tell it.
+                    // The peer may have voted this node into a group without having heard where it is, and when the
+                    // meta group has no leader nobody else can tell it.
                     guard purpose == .raft else { return }
                     connection.send(.layout, Array(shared.layout.document.bytes))
                 },

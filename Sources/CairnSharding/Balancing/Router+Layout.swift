@@ -17,11 +17,12 @@ extension Router {
 
     /// Changes the layout in the meta group.
     ///
-    /// The router does not go by the result yet: its owner has it adopt the layout once there are connections to new nodes, for
-    /// that is when its gateway takes them.
+    /// The router does not go by the result yet: its owner has it adopt the layout once there are connections to new
+    /// nodes, for that is when its gateway takes them.
     ///
     /// - Returns: the layout that holds the change.
-    /// - Throws: ``QueryError`` when the change is refused (``ClusterLayout/applying(_:)``) or the meta group does not answer.
+    /// - Throws: ``QueryError`` when the change is refused (``ClusterLayout/applying(_:)``) or the meta group does not
+    ///   answer.
     public func changeLayout(_ change: LayoutChange, deadline: UInt64) async throws(QueryError) -> ClusterLayout {
         let context = CommandContext(deadline: deadline)
         return try await repeatingWhileStale(context) { (_) async throws(QueryError) in
@@ -34,7 +35,8 @@ extension Router {
         }
     }
 
-    /// Puts a layout into the meta group that is newer than the one it has: a recovery made it, while the group had no leader.
+    /// Puts a layout into the meta group that is newer than the one it has: a recovery made it, while the group had no
+    /// leader.
     public func restore(_ newer: ClusterLayout, over stored: ClusterLayout?, deadline: UInt64) async throws(QueryError)
     {
         let context = CommandContext(deadline: deadline)

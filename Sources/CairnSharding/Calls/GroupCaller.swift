@@ -3,8 +3,8 @@ import CairnQuery
 
 /// Gets a router's questions to the groups' leaders and their answers back.
 ///
-/// It finds leaders, repeats what is safe to repeat, and gives up at the deadline, so no command has to. It also numbers
-/// writes and their tries, which is what makes a repetition safe.
+/// It finds leaders, repeats what is safe to repeat, and gives up at the deadline, so no command has to. It also
+/// numbers writes and their tries, which is what makes a repetition safe.
 ///
 /// - Note: not `Sendable`; it lives on its router's loop.
 final class GroupCaller {
@@ -73,9 +73,9 @@ final class GroupCaller {
 
     /// Asks several groups at once and waits for all of them; results are in the order of the questions.
     ///
-    /// When the command is cancelled meanwhile, reads are not waited for: their results are error 11601, and the groups are told
-    /// to end them. Writes are waited for, because what becomes of them is not for the router to say; except for those that change
-    /// many documents (``Question/endsWithCommand``).
+    /// When the command is cancelled meanwhile, reads are not waited for: their results are error 11601, and the groups
+    /// are told to end them. Writes are waited for, because what becomes of them is not for the router to say; except
+    /// for those that change many documents (``Question/endsWithCommand``).
     func ask(_ questions: [Question], _ context: CommandContext) async -> [GroupResult] {
         await gather(questions, context).map(\.result)
     }
@@ -213,7 +213,8 @@ private final class Attempt {
         var request = question.request
         request.token = token
         if deadline != .max {
-            // A little less than there is, so that a group's word that the time is over comes before nobody waits for it.
+            // A little less than there is, so that a group's word that the time is over comes before nobody waits for
+            // it.
             let milliseconds = (deadline - now) / 1_000_000
             request.budgetMilliseconds = UInt32(clamping: milliseconds - min(milliseconds / 10, 500) + 1)
         }

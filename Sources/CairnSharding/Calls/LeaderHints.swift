@@ -1,8 +1,10 @@
 /// Where a router believes each group's leader to be.
 ///
-/// A belief costs nothing but a detour when it is wrong: the node that is asked refuses, and says who leads if it knows.
+/// A belief costs nothing but a detour when it is wrong: the node that is asked refuses, and says who leads if it
+/// knows.
 struct LeaderHints {
-    /// Whom to try, in this order: where the replicas belong, and then the others, because a group may still be on its way.
+    /// Whom to try, in this order: where the replicas belong, and then the others, because a group may still be on its
+    /// way.
     private var candidates: [GroupID: [NodeID]] = [:]
     private var believed: [GroupID: NodeID] = [:]
 

@@ -12,7 +12,8 @@ struct Question {
     var descriptor: CollectionDescriptor?
     /// The one replica to ask, leader or not: a cursor lives where it was opened.
     var node: NodeID?
-    /// Whether it is to end when nobody waits for the answer, although it writes: one that changes many documents one after the other.
+    /// Whether it is to end when nobody waits for the answer, although it writes: one that changes many documents one
+    /// after the other.
     var endsWithCommand = false
 
     init(

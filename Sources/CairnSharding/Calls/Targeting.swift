@@ -99,8 +99,8 @@ enum Targeting {
 struct Targets: Sendable {
     /// In ascending order.
     let chunks: [ChunkReference]
-    /// For each chunk the filter with those `_id`s only that it can hold; empty when all are told the same. So a list of many is
-    /// read once by the router and once by the groups together, and not by each of them.
+    /// For each chunk the filter with those `_id`s only that it can hold; empty when all are told the same. So a list
+    /// of many is read once by the router and once by the groups together, and not by each of them.
     private let filters: [Document]
 
     init(_ chunks: [ChunkReference], filters: [Document] = []) {
@@ -123,8 +123,8 @@ struct Targets: Sendable {
 }
 
 extension CollectionDescriptor {
-    /// How a command on the collection compares strings: as its `collation` says, else as the collection does; nil for by
-    /// their bytes.
+    /// How a command on the collection compares strings: as its `collation` says, else as the collection does; nil for
+    /// by their bytes.
     func collation(asGiven given: Document?) throws(QueryError) -> Collation? {
         guard let document = given ?? options["collation"]?.asDocument else { return nil }
         return try Collation.parse(document)

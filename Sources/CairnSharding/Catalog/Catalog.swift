@@ -3,9 +3,9 @@ import CairnQuery
 
 /// The catalog, as the router reads and changes it in the meta group.
 ///
-/// The meta group is a group like the others; the catalog is a collection in it (``CatalogCollections``). What that buys: its
-/// writes are evaluated on the leader and replicated like any other, a repeated one acts once, and an index keeps names
-/// unique.
+/// The meta group is a group like the others; the catalog is a collection in it (``CatalogCollections``). What that
+/// buys: its writes are evaluated on the leader and replicated like any other, a repeated one acts once, and an index
+/// keeps names unique.
 extension Router {
     func askCatalog(
         _ operation: GroupOperation, _ descriptor: CollectionDescriptor, body: Document = Document(),
@@ -32,7 +32,8 @@ extension Router {
 
     /// All entries, dropped ones included, or those of one database.
     ///
-    /// - Parameter changedSince: only those in the middle of a change, or changed after that time in milliseconds since 1970.
+    /// - Parameter changedSince: only those in the middle of a change, or changed after that time in milliseconds since
+    ///   1970.
     func catalogEntries(
         database: String? = nil, changedSince: Int64? = nil, _ context: CommandContext
     ) async throws(QueryError) -> [CatalogEntry] {
@@ -86,7 +87,8 @@ extension Router {
         return false
     }
 
-    /// Replaces the entry of `entry`'s collection if its epoch still is `epoch`, and its state `state` unless that is nil.
+    /// Replaces the entry of `entry`'s collection if its epoch still is `epoch`, and its state `state` unless that is
+    /// nil.
     /// - Returns: false when somebody else changed it, or the new name is taken.
     func replaceCatalogEntry(
         _ entry: CatalogEntry, ifEpoch epoch: UInt64, in state: CatalogEntry.State? = nil, _ context: CommandContext

@@ -1,12 +1,13 @@
 import CairnBSON
 import CairnQuery
 
-/// The changes of the catalog, step by step. Each step is one conditional write in the meta group or an idempotent request
-/// to the groups, so that a change cut short anywhere is finished or undone by whoever meets it next.
+/// The changes of the catalog, step by step. Each step is one conditional write in the meta group or an idempotent
+/// request to the groups, so that a change cut short anywhere is finished or undone by whoever meets it next.
 extension Router {
     /// Makes a collection.
     ///
-    /// - Parameter state: ``CatalogEntry/State/filling`` for one that is to take another's place; then hold the entry (``CatalogLease``).
+    /// - Parameter state: ``CatalogEntry/State/filling`` for one that is to take another's place; then hold the entry
+    ///   (``CatalogLease``).
     /// - Returns: nil when the name was taken meanwhile.
     func createCollection(
         _ namespace: Namespace, options: Document = Document(), indexes: [IndexDescriptor] = [],
@@ -40,9 +41,9 @@ extension Router {
 
     /// Where a new collection's slots go: over all groups, or to one.
     ///
-    /// A database has one group for its collections, so that they can be joined where they are. They stay there until they are large
-    /// (``RouterOptions/spreadAtBytes``), or for good if they asked for that. Where collections are spread from the start, those that only
-    /// have to be in one group, whichever, are distributed by their numbers.
+    /// A database has one group for its collections, so that they can be joined where they are. They stay there until
+    /// they are large (``RouterOptions/spreadAtBytes``), or for good if they asked for that. Where collections are
+    /// spread from the start, those that only have to be in one group, whichever, are distributed by their numbers.
     func chunks(
         for placement: CollectionDescriptor.Placement, of id: CollectionID, _ database: String, _ options: Document
     ) -> [Chunk] {
@@ -61,8 +62,8 @@ extension Router {
 
     /// Changes a collection's descriptor and tells its groups.
     ///
-    /// - Parameter change: makes the new descriptor out of the newest; nil when there is nothing to change. It may be called
-    ///   several times.
+    /// - Parameter change: makes the new descriptor out of the newest; nil when there is nothing to change. It may be
+    ///   called several times.
     /// - Returns: the descriptor as it is now, and whether it was changed.
     func changeCollection(
         _ namespace: Namespace, _ context: CommandContext,
@@ -163,8 +164,8 @@ extension Router {
         try await removeCatalogEntries(collections.map(\.id), context)
     }
 
-    /// Finishes or undoes what routers began and, being gone, will not finish. Safe to call at any time by any number of
-    /// routers; every few seconds by the node that leads the meta group is enough.
+    /// Finishes or undoes what routers began and, being gone, will not finish. Safe to call at any time by any number
+    /// of routers; every few seconds by the node that leads the meta group is enough.
     public func resumeCatalogWork() async {
         let context = ownStep
         let now = clock.wallMilliseconds

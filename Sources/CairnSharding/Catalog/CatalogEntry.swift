@@ -3,10 +3,10 @@ import CairnQuery
 
 /// A collection as the catalog in the meta group records it.
 ///
-/// As a document: `{_id: id, ns: "database.name", db, epoch, state, since, descriptor, restore?}`. `_id` is the collection's
-/// number, `ns` is unique, and every change is one conditional write of one document: it names the epoch that it
-/// expects. So two routers that change a collection at once cannot both succeed, and a router that dies between two
-/// steps leaves a state that says what was going on.
+/// As a document: `{_id: id, ns: "database.name", db, epoch, state, since, descriptor, restore?}`. `_id` is the
+/// collection's number, `ns` is unique, and every change is one conditional write of one document: it names the epoch
+/// that it expects. So two routers that change a collection at once cannot both succeed, and a router that dies between
+/// two steps leaves a state that says what was going on.
 struct CatalogEntry {
     enum State: String {
         /// Clients may use it.
@@ -25,8 +25,8 @@ struct CatalogEntry {
 
     var descriptor: CollectionDescriptor
     var state: State
-    /// When the state was entered, in milliseconds since 1970, so that others can tell an abandoned change. Of a dropped collection that
-    /// is to stay for a while: when that ends.
+    /// When the state was entered, in milliseconds since 1970, so that others can tell an abandoned change. Of a
+    /// dropped collection that is to stay for a while: when that ends.
     var since: Int64
     /// The chunks to return to when a move is given up.
     var restore: [Chunk]

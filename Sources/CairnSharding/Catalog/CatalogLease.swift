@@ -3,8 +3,8 @@ import CairnQuery
 
 /// Says every other second that this router still is at work on entries of the catalog.
 ///
-/// An entry in the middle of a change that nobody speaks for belongs to a router that is gone: whoever meets it undoes the
-/// change (``Router/resumeCatalogWork()``). A renewal names epoch and state, so that a late one does nothing.
+/// An entry in the middle of a change that nobody speaks for belongs to a router that is gone: whoever meets it undoes
+/// the change (``Router/resumeCatalogWork()``). A renewal names epoch and state, so that a late one does nothing.
 final class CatalogLease {
     private static let renewalNanoseconds: UInt64 = 2_000_000_000
 
@@ -54,8 +54,8 @@ struct StandingCopy {
 }
 
 extension Router {
-    /// Whether nobody speaks any more for a collection that is being copied: its entry is old, or has stayed the same for as long before
-    /// this router's eyes, as when a wall clock that ran ahead has dated it.
+    /// Whether nobody speaks any more for a collection that is being copied: its entry is old, or has stayed the same
+    /// for as long before this router's eyes, as when a wall clock that ran ahead has dated it.
     func isAbandoned(_ entry: CatalogEntry) -> Bool {
         if clock.wallMilliseconds - entry.since > Router.abandonedAfterMilliseconds { return true }
         let id = entry.descriptor.id

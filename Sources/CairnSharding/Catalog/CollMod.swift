@@ -2,7 +2,8 @@ import CairnBSON
 import CairnQuery
 
 extension Router {
-    /// `collMod`: validators, the limits of a capped collection, when documents expire, and of one index whether it is hidden.
+    /// `collMod`: validators, the limits of a capped collection, when documents expire, and of one index whether it is
+    /// hidden.
     func collMod(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
         try refuseCatalogWrite(namespace)

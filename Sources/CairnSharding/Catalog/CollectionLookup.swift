@@ -29,8 +29,8 @@ extension Router {
         return try await settledEntry(namespace, context)?.descriptor
     }
 
-    /// The entry of a name, straight from the meta group; nil when there is none. Not while the collection is between two
-    /// places, which takes moments, and not as a router that is gone has left it.
+    /// The entry of a name, straight from the meta group; nil when there is none. Not while the collection is between
+    /// two places, which takes moments, and not as a router that is gone has left it.
     func settledEntry(_ namespace: Namespace, _ context: CommandContext) async throws(QueryError) -> CatalogEntry? {
         try await repeatingWhileStale(context) { (_) async throws(QueryError) in
             guard let entry = try await catalogEntry(namespace, context), entry.state != .dropping else {

@@ -7,8 +7,8 @@ struct CollectionOptions {
     let document: Document
     let placement: CollectionDescriptor.Placement
 
-    /// - Throws: what MongoDB says to options that it knows and does not take, `CommandNotSupported` (115) for those that it
-    ///   would take.
+    /// - Throws: what MongoDB says to options that it knows and does not take, `CommandNotSupported` (115) for those
+    ///   that it would take.
     init(creating body: Document) throws(QueryError) {
         var options = DocumentBuilder()
         for element in body {

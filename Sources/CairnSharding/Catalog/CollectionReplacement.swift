@@ -5,8 +5,8 @@ extension Router {
     /// Gives a collection the name of another, which is dropped: what `$out` ends with, and `renameCollection` with
     /// `dropTarget`.
     ///
-    /// Whoever looks the name up finds the old collection or the new one. Routers that know the old one go on with it until its
-    /// groups are told that it is dropped, which they are before this returns.
+    /// Whoever looks the name up finds the old collection or the new one. Routers that know the old one go on with it
+    /// until its groups are told that it is dropped, which they are before this returns.
     ///
     /// - Parameter model: The target as it was when `from` was made after it; its options and indexes must still be the
     ///   same. Nil when nothing has to be.
@@ -55,7 +55,8 @@ extension Router {
     /// - Parameters:
     ///   - old: As it must still be.
     ///   - renamed: As it is to be, one epoch after the one that it must still have.
-    ///   - keepingOld: For how many milliseconds the groups keep what they have of the old one, for cursors that are open on it.
+    ///   - keepingOld: For how many milliseconds the groups keep what they have of the old one, for cursors that are
+    ///     open on it.
     func exchange(
         _ old: CatalogEntry, for renamed: CollectionDescriptor, from: Namespace, keepingOld: Int64 = 0,
         _ context: CommandContext

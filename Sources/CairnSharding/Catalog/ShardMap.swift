@@ -1,7 +1,7 @@
 /// What a router remembers of the catalog: collections by name, each at the epoch at which it was read.
 ///
-/// An entry may be outdated without harm: every request carries its epoch, and a group that knows better refuses. Absence
-/// is not remembered, because nothing would tell that it ended.
+/// An entry may be outdated without harm: every request carries its epoch, and a group that knows better refuses.
+/// Absence is not remembered, because nothing would tell that it ended.
 struct ShardMap {
     private var descriptors: [Namespace: CollectionDescriptor] = [:]
 

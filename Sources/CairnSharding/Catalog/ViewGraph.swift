@@ -17,8 +17,8 @@ struct ViewGraph {
 
     /// Adds a view, or changes what a view reads.
     ///
-    /// - Throws: `GraphContainsCycle` (5) when it would read itself, `ViewDepthLimitExceeded` (165) when a chain of views
-    ///   would get longer than ``depthMax``.
+    /// - Throws: `GraphContainsCycle` (5) when it would read itself, `ViewDepthLimitExceeded` (165) when a chain of
+    ///   views would get longer than ``depthMax``.
     mutating func set(_ name: String, reads collections: Set<String>) throws(QueryError) {
         references[name] = collections
         if let way = cycle(through: name) {

@@ -5,7 +5,8 @@ import CairnQuery
 /// All that is known about one command beside what it does.
 ///
 /// The checks of its fields, its deadline, `listCommands`, the profiler, `top`, the counters and the manual's table go
-/// by this, so a new command is one declaration: a ``RoutedCommand`` where groups answer it, else the server's `Command`.
+/// by this, so a new command is one declaration: a ``RoutedCommand`` where groups answer it, else the server's
+/// `Command`.
 package struct CommandSpecification: Sendable {
     package enum Effect: Sendable {
         case reads

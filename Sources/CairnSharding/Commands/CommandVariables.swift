@@ -1,7 +1,8 @@
 import CairnBSON
 import CairnQuery
 
-/// The `let` of commands, whose expressions depend on no document: they are evaluated here, once, and groups are sent values.
+/// The `let` of commands, whose expressions depend on no document: they are evaluated here, once, and groups are sent
+/// values.
 extension Router {
     func variables(of command: ClientCommand) async throws(QueryError) -> Document? {
         try await values(of: try command.body.nested("let"), command.context)

@@ -1,8 +1,8 @@
 public import CairnBSON
 public import CairnQuery
 
-/// What the node that carries out a command knows by itself: its profiles, its operations, its sessions. A router without a node
-/// has none of it.
+/// What the node that carries out a command knows by itself: its profiles, its operations, its sessions. A router
+/// without a node has none of it.
 public protocol NodeReports: AnyObject {
     /// The entries of a database's `system.profile`.
     func profile(of database: String) -> [Document]

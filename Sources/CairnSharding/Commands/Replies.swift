@@ -4,7 +4,8 @@ import CairnQuery
 extension Router {
     /// `ok: 0` with what went wrong, as drivers expect it.
     ///
-    /// - Parameter retryable: whether a driver may send the write again; it then carries the label that drivers look for.
+    /// - Parameter retryable: whether a driver may send the write again; it then carries the label that drivers look
+    ///   for.
     public static func errorReply(_ error: QueryError, retryable: Bool = false) -> Document {
         var builder = DocumentBuilder()
         builder.append("ok", .double(0))
@@ -26,7 +27,8 @@ extension Router {
         return errorReply(error, retryable: command.session != nil && isWorthDriversRetry(error))
     }
 
-    /// Whether an error says that the cluster, not the request, was at fault, so that a numbered write may be sent again.
+    /// Whether an error says that the cluster, not the request, was at fault, so that a numbered write may be sent
+    /// again.
     static func isRetryable(_ error: QueryError) -> Bool {
         switch error.code {
         case .hostUnreachable, .networkTimeout, .shutdownInProgress, .primarySteppedDown, .notWritablePrimary: true

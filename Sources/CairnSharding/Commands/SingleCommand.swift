@@ -1,9 +1,10 @@
 import CairnBSON
 import CairnQuery
 
-/// Commands that one group carries out, on a collection that the router knows, which is what most commands are: an insert of one
-/// document, a find or an update of one that its `_id` names, any find and most pipelines where one group has the whole collection, and
-/// one page in an order where several have it. They need no task, and wait in no frame of a function, only in the request that is under way.
+/// Commands that one group carries out, on a collection that the router knows, which is what most commands are: an
+/// insert of one document, a find or an update of one that its `_id` names, any find and most pipelines where one group
+/// has the whole collection, and one page in an order where several have it. They need no task, and wait in no frame of
+/// a function, only in the request that is under way.
 extension Router {
     /// What became of a command that ``begin(_:completion:)`` took on.
     public enum SingleOutcome: Sendable {
@@ -17,8 +18,8 @@ extension Router {
     final class Cancellation {
         fileprivate var action: (() -> Void)?
 
-        /// A read ends with error 11601, and so does what its group does for it, unless it has ended already. A write goes on: what
-        /// becomes of it is not for the router to say.
+        /// A read ends with error 11601, and so does what its group does for it, unless it has ended already. A write
+        /// goes on: what becomes of it is not for the router to say.
         func cancel() { action?() }
     }
 
@@ -33,8 +34,8 @@ extension Router {
         return .reply(Router.errorReply(Router.interrupted))
     }
 
-    /// Begins a command that is of the simple kind, without a task. Everything else, also what is wrong with a command, is left to
-    /// ``run(_:)``.
+    /// Begins a command that is of the simple kind, without a task. Everything else, also what is wrong with a command,
+    /// is left to ``run(_:)``.
     ///
     /// - Parameter completion: called once if this returns true, on the router's loop, perhaps before this returns.
     /// - Returns: false, with nothing begun, when the command is not of the simple kind.
@@ -67,7 +68,8 @@ extension Router {
             let (document, id, _) = try? withID(
                 command.sequences[0].documents[0].checkedForInsertion(at: insertionTime(of: 0)))
         else { return false }
-        // The same document under the same number, should it have to be sent again: an earlier try may have been carried out.
+        // The same document under the same number, should it have to be sent again: an earlier try may have been
+        // carried out.
         var again = command
         again.sequences[0].documents[0] = document
         startWrite(again, .insert, document, on: id, of: descriptor, completion)
@@ -164,7 +166,8 @@ extension Router {
     /// Documents of a first batch when the client does not say how many.
     private static let pageMax: Int64 = 101
 
-    /// What the one chunk is asked that has all of the documents; nil when there are several, or a closer look is needed.
+    /// What the one chunk is asked that has all of the documents; nil when there are several, or a closer look is
+    /// needed.
     private func question(
         ofFind command: ClientCommand, _ arguments: SingleArguments, in descriptor: CollectionDescriptor
     ) -> Question? {
@@ -291,7 +294,8 @@ private struct SingleArguments {
                 guard case .document(let document) = element.value else { return nil }
                 filter = document
             case "limit" where isFind, "batchSize" where isFind:
-                // Whatever the number, there is one document at most. Other values mean something else, or are mistakes.
+                // Whatever the number, there is one document at most. Other values mean something else, or are
+                // mistakes.
                 guard let count = element.value.int64Exactly, count > 0 else { return nil }
             case "singleBatch" where isFind, "ordered" where !isFind:
                 guard case .bool = element.value else { return nil }
@@ -314,7 +318,8 @@ private struct SingleArguments {
         self.statement = statement
     }
 
-    /// What an update's statement is about, if it changes no more than one document and has no option that the router must know.
+    /// What an update's statement is about, if it changes no more than one document and has no option that the router
+    /// must know.
     static func filter(ofUpdate statement: Document) -> Document? {
         var filter: Document?
         var hasChange = false

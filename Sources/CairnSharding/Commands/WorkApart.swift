@@ -1,7 +1,8 @@
 import CairnBSON
 import CairnQuery
 
-// Work of commands that may take long without waiting for anybody: it leaves the loop, on which others would wait for it.
+// Work of commands that may take long without waiting for anybody: it leaves the loop, on which others would wait for
+// it.
 extension Router {
     /// Does something on another thread, until the deadline or the end of the command at most.
     ///
@@ -45,7 +46,8 @@ extension Router {
         return try await apart(context, work)
     }
 
-    /// Does something where the command stands, and begins anew on another thread when that takes more than a millisecond or so.
+    /// Does something where the command stands, and begins anew on another thread when that takes more than a
+    /// millisecond or so.
     func hereOrApart<Value: Sendable>(
         _ context: CommandContext, _ work: @escaping @Sendable () throws(QueryError) -> Value
     ) async throws(QueryError) -> Value {

@@ -4,9 +4,9 @@ import Synchronization
 
 /// The merging part of a pipeline, run a step at a time on any thread.
 ///
-/// What it needs from elsewhere is fetched between two steps on the router's loop, which the steps themselves do not hold up: a step
-/// is tried there (``advanceBriefly(_:most:steps:)``), because most take less time than the way to another thread and back, and one that
-/// takes long begins anew on another thread.
+/// What it needs from elsewhere is fetched between two steps on the router's loop, which the steps themselves do not
+/// hold up: a step is tried there (``advanceBriefly(_:most:steps:)``), because most take less time than the way to
+/// another thread and back, and one that takes long begins anew on another thread.
 final class MergeExecution: Sendable {
     /// What a stage asks about another collection.
     struct Question: Sendable, Equatable {
@@ -102,8 +102,8 @@ final class MergeExecution: Sendable {
 
     /// As ``advance(_:most:)``, if that takes no more than so many steps of a ``WorkMeter``.
     ///
-    /// - Returns: nil when it takes more, or when it would be too late to begin anew: then nothing has happened, and the same is to be
-    ///   asked of ``advance(_:most:)``, where it may take long.
+    /// - Returns: nil when it takes more, or when it would be too late to begin anew: then nothing has happened, and
+    ///   the same is to be asked of ``advance(_:most:)``, where it may take long.
     func advanceBriefly(_ input: Input, most: Int, steps: Int) throws(QueryError) -> Step? {
         let result = state.withLock { state -> Result<Step?, QueryError> in
             guard let given = state.given, !state.isNew else { return .success(nil) }

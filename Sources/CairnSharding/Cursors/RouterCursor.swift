@@ -41,8 +41,8 @@ struct CursorStream {
 
     /// Makes the sort keys of what came, to compare streams by more than their first documents.
     ///
-    /// Documents that are equal to the order come by `_id`. That depends neither on where batches end nor on how many documents are wanted,
-    /// and a node that reads all groups goes by it as well.
+    /// Documents that are equal to the order come by `_id`. That depends neither on where batches end nor on how many
+    /// documents are wanted, and a node that reads all groups goes by it as well.
     mutating func makeKeys(_ order: SortSpecification) throws(QueryError) {
         var made: [[UInt8]] = []
         made.reserveCapacity(buffer.count)
@@ -256,8 +256,8 @@ final class RouterCursor {
         return nil
     }
 
-    /// The next document of the streams, if it takes no question to know which that is and nobody else waits; nil when it does, and
-    /// at the end.
+    /// The next document of the streams, if it takes no question to know which that is and nobody else waits; nil when
+    /// it does, and at the end.
     private func nextAtHand() throws(QueryError) -> Document? {
         guard executor == nil, heldBack == nil else { return nil }
         while remaining != 0, steps < Self.stepsBetweenLooks {

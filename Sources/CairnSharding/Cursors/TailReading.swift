@@ -3,8 +3,8 @@ import CairnQuery
 
 /// A tailable cursor over a capped collection: it stays open at the end, where more may come.
 ///
-/// The router keeps the place up to which it has read, the group keeps nothing: so the cursor outlives its group's leader. It
-/// ends when the document at that place is gone, with the collection, or when its limit is reached.
+/// The router keeps the place up to which it has read, the group keeps nothing: so the cursor outlives its group's
+/// leader. It ends when the document at that place is gone, with the collection, or when its limit is reached.
 final class TailReading {
     /// The longest time for which a group is asked to wait at once; then it is asked again.
     private static let waitNanosecondsMax: UInt64 = 5_000_000_000

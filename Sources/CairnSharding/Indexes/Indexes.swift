@@ -3,13 +3,13 @@ import CairnQuery
 
 /// Commands about indexes.
 ///
-/// An index comes to be in three steps, each of which can be repeated: the catalog's descriptor gets it; every group that
-/// owns slots gets the descriptor and keeps the index up to date from then on; every group fills it from the documents
-/// it has. A query uses it in a group as soon as that group is done. `createIndexes` answers when all are, and the same command
-/// again finishes what a former one began.
+/// An index comes to be in three steps, each of which can be repeated: the catalog's descriptor gets it; every group
+/// that owns slots gets the descriptor and keeps the index up to date from then on; every group fills it from the
+/// documents it has. A query uses it in a group as soon as that group is done. `createIndexes` answers when all are,
+/// and the same command again finishes what a former one began.
 ///
-/// A unique index can only be kept by one group. A collection that is spread gathers in one when such an index is asked for: a copy
-/// that has the index takes its place (``replaceByCopy(_:for:shape:)``).
+/// A unique index can only be kept by one group. A collection that is spread gathers in one when such an index is asked
+/// for: a copy that has the index takes its place (``replaceByCopy(_:for:shape:)``).
 extension Router {
     /// `createIndexes`.
     func createIndexes(_ command: ClientCommand) async throws(QueryError) -> Document {
@@ -41,8 +41,8 @@ extension Router {
             }
         }
         let (before, descriptor, indexes) = try await declare(wanted, rules, in: namespace, for: command.context)
-        // Also when nothing changed: a former command may have been cut short before its groups were told. What went before may
-        // have taken its time.
+        // Also when nothing changed: a former command may have been cut short before its groups were told. What went
+        // before may have taken its time.
         try await install(descriptor, step(of: command.context))
         let new = Set(indexes.map(\.id).filter { $0.rawValue + UInt16(wanted.count) >= descriptor.nextIndexID })
         for index in indexes { try await build(index, of: descriptor, namespace, new: new) }
@@ -60,7 +60,8 @@ extension Router {
 
     /// Gives the collection's descriptor the indexes that it lacks, once the collection is where it can have them.
     ///
-    /// - Returns: how many indexes there were, and those that are wanted as they are now. After a copy they are filled already.
+    /// - Returns: how many indexes there were, and those that are wanted as they are now. After a copy they are filled
+    ///   already.
     private func declare(
         _ wanted: [IndexDescriptor], _ rules: String?, in namespace: Namespace, for command: CommandContext
     ) async throws(QueryError) -> (before: Int, CollectionDescriptor, [IndexDescriptor]) {
@@ -122,7 +123,8 @@ extension Router {
         return (new, indexes, needsOneGroup)
     }
 
-    /// Fills an index in every group. When documents stand in its way, it is taken away again with all others that are new with it.
+    /// Fills an index in every group. When documents stand in its way, it is taken away again with all others that are
+    /// new with it.
     private func build(
         _ index: IndexDescriptor, of descriptor: CollectionDescriptor, _ namespace: Namespace, new: Set<IndexID>
     ) async throws(QueryError) {

@@ -33,7 +33,8 @@ extension Router {
         return Router.done
     }
 
-    /// `convertToCapped`: a copy takes the collection's place, without its indexes and with as many of the last documents as fit.
+    /// `convertToCapped`: a copy takes the collection's place, without its indexes and with as many of the last
+    /// documents as fit.
     func convertToCapped(_ command: ClientCommand) async throws(QueryError) -> Document {
         let source = try namespace(of: command)
         try refuseCatalogWrite(source)

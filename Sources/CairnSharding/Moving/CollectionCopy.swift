@@ -11,25 +11,27 @@ struct CopyShape {
     var keepsOrder = false
     /// Whether it is over all groups, and not in one.
     var isSpread = false
-    /// Whether it is made without a client's asking, and must not be in any one's way: changes of the collection in the catalog go first,
-    /// as do updates of many documents, and the copy is given up when it does not keep up with what is written.
+    /// Whether it is made without a client's asking, and must not be in any one's way: changes of the collection in the
+    /// catalog go first, as do updates of many documents, and the copy is given up when it does not keep up with what
+    /// is written.
     var yields = false
 }
 
-/// A collection's copy takes its place: in one group, where any index can be unique and documents can have an order, or over all of them,
-/// when it has outgrown one.
+/// A collection's copy takes its place: in one group, where any index can be unique and documents can have an order, or
+/// over all of them, when it has outgrown one.
 ///
-/// The copy is filled while clients write, at one version of the original and then again and again with what has changed since. Only
-/// for the last of it writes wait, unseen by their clients, and for a moment reads (``CopyTransfer``, `CopiedCollection.swift`). Until
-/// the copy has the name, the original is whole: an error or the end of this router leaves it in force.
+/// The copy is filled while clients write, at one version of the original and then again and again with what has
+/// changed since. Only for the last of it writes wait, unseen by their clients, and for a moment reads
+/// (``CopyTransfer``, `CopiedCollection.swift`). Until the copy has the name, the original is whole: an error or the
+/// end of this router leaves it in force.
 ///
-/// Cursors that are open on the original end with error 175 (QueryPlanKilled), as when a collection is dropped. Except where the copy is
-/// spread: then the original stays until no cursor can be left.
+/// Cursors that are open on the original end with error 175 (QueryPlanKilled), as when a collection is dropped. Except
+/// where the copy is spread: then the original stays until no cursor can be left.
 extension Router {
     /// - Parameters:
     ///   - command: only its client's limit ends the copy.
-    ///   - shape: says of the newest descriptor what the copy is to be like, nil when there is no need for one. It may be called
-    ///     several times.
+    ///   - shape: says of the newest descriptor what the copy is to be like, nil when there is no need for one. It may
+    ///     be called several times.
     /// - Throws: `DuplicateKey` (11000) when documents have what a unique index of the copy forbids.
     func replaceByCopy(
         _ namespace: Namespace, for command: CommandContext,
@@ -66,8 +68,8 @@ extension Router {
 
     private static let copiesMax = 3
 
-    /// Whether a copy failed because of something that the next one need not meet: a change of the catalog, or another leader that
-    /// has not kept the version at which it was made.
+    /// Whether a copy failed because of something that the next one need not meet: a change of the catalog, or another
+    /// leader that has not kept the version at which it was made.
     private static func isWorthAnotherCopy(_ error: QueryError) -> Bool {
         error.code == .conflictingOperationInProgress || error.code == .snapshotTooOld
     }
@@ -163,8 +165,9 @@ private final class CollectionCopying {
         }
     }
 
-    /// First the original goes back to its clients; then nothing that is still on its way to the catalog can put the copy in its
-    /// place, and the copy may go. What cannot be done now is done by others, see ``Router/resumeCatalogWork()``.
+    /// First the original goes back to its clients; then nothing that is still on its way to the catalog can put the
+    /// copy in its place, and the copy may go. What cannot be done now is done by others, see
+    /// ``Router/resumeCatalogWork()``.
     private func giveUp(_ temporary: Namespace, after error: QueryError) async throws(QueryError) -> Never {
         lease.end()
         let context = router.ownStep

@@ -3,14 +3,15 @@ import CairnQuery
 
 /// The states of a collection of which a copy is made, to take its place.
 ///
-/// 1. *Copying*: clients read and write as ever; nobody else changes it in the catalog. A copy that yields (``CopyShape``) leaves it
-///    *ready* meanwhile, so that others may.
-/// 2. *Sealed*: its groups refuse writes as if they came at an old epoch, so that routers ask again until there is a new one. What
-///    is copied now is all there is.
-/// 3. *Moving*: nobody owns its slots, so that reads wait as well: once the first write goes to the copy, none may see the original.
+/// 1. *Copying*: clients read and write as ever; nobody else changes it in the catalog. A copy that yields
+///    (``CopyShape``) leaves it *ready* meanwhile, so that others may.
+/// 2. *Sealed*: its groups refuse writes as if they came at an old epoch, so that routers ask again until there is a
+///    new one. What is copied now is all there is.
+/// 3. *Moving*: nobody owns its slots, so that reads wait as well: once the first write goes to the copy, none may see
+///    the original.
 ///
-/// From each it goes back to *ready* as it was, by ``reopen(_:_:)``: when the copy fails, or when nobody speaks for it any more
-/// (``CatalogLease``).
+/// From each it goes back to *ready* as it was, by ``reopen(_:_:)``: when the copy fails, or when nobody speaks for it
+/// any more (``CatalogLease``).
 extension Router {
     /// - Returns: the entry as it is now; nil when somebody else has changed it.
     func beginCopying(_ descriptor: CollectionDescriptor, _ context: CommandContext) async throws(QueryError)

@@ -3,19 +3,21 @@ import CairnQuery
 
 /// Carries what the groups of a collection have into its copy, and keeps the copy up with them.
 ///
-/// A round reads all groups at one version, a page of each at a time, and writes each page while the next ones are read. The first
-/// brings everything; a later one what was written since the one before: what has changed is deleted from the copy first, over all
-/// groups, and then inserted as it is now, so that a unique value may have gone from one document to another meanwhile.
+/// A round reads all groups at one version, a page of each at a time, and writes each page while the next ones are
+/// read. The first brings everything; a later one what was written since the one before: what has changed is deleted
+/// from the copy first, over all groups, and then inserted as it is now, so that a unique value may have gone from one
+/// document to another meanwhile.
 ///
-/// The version of the last round has to stay readable, or deletions since could not be told: a cursor that nobody reads from keeps it
-/// in each group. A new leader does not have that cursor. While the version is younger than the history that every replica keeps, it
-/// gets one; later the copy has to begin anew, with error 239 (SnapshotTooOld).
+/// The version of the last round has to stay readable, or deletions since could not be told: a cursor that nobody reads
+/// from keeps it in each group. A new leader does not have that cursor. While the version is younger than the history
+/// that every replica keeps, it gets one; later the copy has to begin anew, with error 239 (SnapshotTooOld).
 ///
-/// Statements about many documents can write faster than anybody copies, and must not be half done at the end. So for the last rounds
-/// the groups let those that are under way finish, while new ones wait (``GroupOperation/quiesce``).
+/// Statements about many documents can write faster than anybody copies, and must not be half done at the end. So for
+/// the last rounds the groups let those that are under way finish, while new ones wait (``GroupOperation/quiesce``).
 ///
-/// Besides documents the copy gets what the sessions of the groups did last, so that a write that was carried out before is not
-/// carried out again when its client, or a router, repeats it after the copy has taken the collection's place.
+/// Besides documents the copy gets what the sessions of the groups did last, so that a write that was carried out
+/// before is not carried out again when its client, or a router, repeats it after the copy has taken the collection's
+/// place.
 final class CopyTransfer {
     /// Rounds with clients at work. Each has as much to carry as was written during the one before.
     private static let roundsMax = 10
@@ -94,7 +96,8 @@ final class CopyTransfer {
             makesWay = number <= Self.patientRoundsMax && quietSince == nil
             let began = router.clock.nanoseconds
             let versions = try await router.agreedVersions(of: source.groups, context)
-            // Without a common clock there is no moment at which values are unique, so that everything waits for the end.
+            // Without a common clock there is no moment at which values are unique, so that everything waits for the
+            // end.
             guard let version = versions.first, versions.allSatisfy({ $0 == version }) else { return false }
             try await keep([reached, version].compactMap { $0 })
             let changes = try await round(to: version)

@@ -3,9 +3,9 @@ import CairnQuery
 
 /// `aggregate`.
 ///
-/// What can be done group by group is (``Pipeline/split()``): filters, projections, unwinding, partial groups, sorting. The
-/// router merges and runs the rest, for which stages like `$lookup` read other collections through this router again.
-/// When one group has all the documents and no other collection is asked, the group runs the whole pipeline.
+/// What can be done group by group is (``Pipeline/split()``): filters, projections, unwinding, partial groups, sorting.
+/// The router merges and runs the rest, for which stages like `$lookup` read other collections through this router
+/// again. When one group has all the documents and no other collection is asked, the group runs the whole pipeline.
 extension Router {
     func aggregate(_ command: ClientCommand) async throws(QueryError) -> Document {
         if command.body.flag("explain") == true {
@@ -168,8 +168,8 @@ extension Router {
         return jointRequest(.aggregate, body, on: Set(groups).union(joined.flatMap(\.groups)).sorted(), of: descriptor)
     }
 
-    /// The collections that a pipeline joins with, as its group is told of them, when that one group has all of them whole and can do
-    /// without the router: nothing has to travel then.
+    /// The collections that a pipeline joins with, as its group is told of them, when that one group has all of them
+    /// whole and can do without the router: nothing has to travel then.
     ///
     /// - Returns: nil when it cannot, and when it needs none.
     func joinedCollections(of pipeline: Pipeline, in groups: [GroupID], _ database: String) -> [CollectionDescriptor]? {
@@ -179,8 +179,8 @@ extension Router {
         return joined
     }
 
-    /// The collections that a pipeline joins with, as this router knows them; nil when one is not known, or is no collection, or when the
-    /// pipeline does more than to look up equal fields there.
+    /// The collections that a pipeline joins with, as this router knows them; nil when one is not known, or is no
+    /// collection, or when the pipeline does more than to look up equal fields there.
     private func joinedDescriptors(of pipeline: Pipeline, _ database: String) -> [CollectionDescriptor]? {
         guard pipeline.joinsByFieldsOnly else { return nil }
         return joinedDescriptors(pipeline.foreignCollections, database)

@@ -158,8 +158,8 @@ private struct ExplainQuestion {
     /// Of an aggregation.
     var pipeline: Pipeline?
 
-    /// How a pipeline is divided between that many groups and the router; nil when one group does all of it, and for other
-    /// commands.
+    /// How a pipeline is divided between that many groups and the router; nil when one group does all of it, and for
+    /// other commands.
     func split(
         for groupCount: Int, of descriptor: CollectionDescriptor
     ) throws(QueryError) -> Pipeline.Split? {

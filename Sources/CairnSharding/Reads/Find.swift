@@ -3,9 +3,9 @@ import CairnQuery
 
 /// `find`.
 ///
-/// With one group to ask, the group does everything and the router passes its batches on. With several, each sorts its share
-/// and gives at most skip + limit documents; the router merges, skips, limits and, when the order needs fields that the
-/// projection leaves out, projects. Without an order it merges them by `_id`. All groups read at one version
+/// With one group to ask, the group does everything and the router passes its batches on. With several, each sorts its
+/// share and gives at most skip + limit documents; the router merges, skips, limits and, when the order needs fields
+/// that the projection leaves out, projects. Without an order it merges them by `_id`. All groups read at one version
 /// (``RouterOptions/scansReadOneVersion``).
 extension Router {
     func find(_ command: ClientCommand) async throws(QueryError) -> Document {

@@ -2,10 +2,11 @@ import CairnBSON
 import CairnQuery
 
 extension FindArguments {
-    /// The query with its `min` and `max` checked against the index that it hints at, and in that index's order, which is the
-    /// one that they are about.
+    /// The query with its `min` and `max` checked against the index that it hints at, and in that index's order, which
+    /// is the one that they are about.
     ///
-    /// - Throws: code 51173 without a hint, 51174 when a bound is about other fields, 51175 when nothing lies between them.
+    /// - Throws: code 51173 without a hint, 51174 when a bound is about other fields, 51175 when nothing lies between
+    ///   them.
     func bounded(in descriptor: CollectionDescriptor) throws(QueryError) -> FindArguments {
         guard minimum != nil || maximum != nil else { return self }
         let pattern: Document
@@ -49,8 +50,9 @@ extension FindArguments {
 }
 
 extension FindArguments {
-    /// Whether the query takes for granted what the router would refuse by this descriptor, but perhaps not by a newer one: an
-    /// index, or a capped collection, that came to be through another router. Groups would notice; here nobody is asked.
+    /// Whether the query takes for granted what the router would refuse by this descriptor, but perhaps not by a newer
+    /// one: an index, or a capped collection, that came to be through another router. Groups would notice; here nobody
+    /// is asked.
     func isAhead(of descriptor: CollectionDescriptor) -> Bool {
         if isTailable, descriptor.cappedLimits == nil { return true }
         guard minimum != nil || maximum != nil, case .string(let name)? = hint, name != "_id_" else { return false }

@@ -1,8 +1,8 @@
 import CairnBSON
 import CairnQuery
 
-/// Collections that clients can read like any other and nobody can write: their documents are made when they are asked for, from
-/// the catalog, the layout, or what the node knows.
+/// Collections that clients can read like any other and nobody can write: their documents are made when they are asked
+/// for, from the catalog, the layout, or what the node knows.
 ///
 /// - `config.shards`, `config.databases`, `config.collections`, `config.chunks`, `config.version`:
 ///   the cluster in the shape of MongoDB's catalog. A data group takes a shard's place.

@@ -3,12 +3,14 @@ import CairnQuery
 
 // The order of documents of which nobody asked an order.
 //
-// Programs lean on getting them as they were inserted, which MongoDB does while a collection is on one machine. Each group gives its
-// own in the order of `_id`, which rises with time where drivers make it. So the router merges by `_id` what comes of several groups.
-// Where a group goes by an index its documents come in another order; then what is merged is in none, but the same every time.
+// Programs lean on getting them as they were inserted, which MongoDB does while a collection is on one machine. Each
+// group gives its own in the order of `_id`, which rises with time where drivers make it. So the router merges by `_id`
+// what comes of several groups. Where a group goes by an index its documents come in another order; then what is merged
+// is in none, but the same every time.
 
 extension FindArguments {
-    /// How what comes of several groups is merged when the query has no order, and what each group is then asked for instead.
+    /// How what comes of several groups is merged when the query has no order, and what each group is then asked for
+    /// instead.
     ///
     /// - Returns: nil where documents come group by group.
     func inNaturalOrder(

@@ -1,8 +1,8 @@
 import CairnBSON
 import CairnQuery
 
-// Pipelines over a collection that one group has whole. The group parses what it is sent, and refuses what is wrong with it, so the router
-// looks no further than at which stages there are.
+// Pipelines over a collection that one group has whole. The group parses what it is sent, and refuses what is wrong
+// with it, so the router looks no further than at which stages there are.
 extension Router {
     /// As ``begin(_:completion:)``, for `aggregate`.
     func beginAggregate(

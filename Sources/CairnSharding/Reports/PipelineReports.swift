@@ -53,7 +53,8 @@ extension Router {
         }
     }
 
-    /// `$indexStats`: for each index and group how often its replicas went by the index, with the name of the one that leads.
+    /// `$indexStats`: for each index and group how often its replicas went by the index, with the name of the one that
+    /// leads.
     private func indexUses(of namespace: Namespace, _ context: CommandContext) async throws(QueryError) -> [Document] {
         guard let descriptor = try await collection(namespace, fresh: true, context) else { return [] }
         var specifications: [String: Document] = [descriptor.idIndexName: Router.idIndex(of: descriptor)]
@@ -91,8 +92,8 @@ extension Router {
         return uses
     }
 
-    /// What replicas say that do not lead, but take part in reads of several groups (``JointReader``). One that does not answer soon is
-    /// left out.
+    /// What replicas say that do not lead, but take part in reads of several groups (``JointReader``). One that does
+    /// not answer soon is left out.
     func statisticsOfFollowers(
         of descriptor: CollectionDescriptor, about subject: StatisticsBody.Subject, _ context: CommandContext
     ) async -> [(shard: Value, host: Value, body: Document)] {

@@ -3,8 +3,9 @@ import CairnQuery
 
 /// `validate`: every group compares its indexes with its documents, as they are at one version of the group.
 ///
-/// Everything is always looked at: `full` and `background`, which say how much another server is to do, are accepted and make no difference.
-/// Nothing is repaired; `repair: true` is refused, and so is `metadata: true`, for there is no metadata apart from the catalog.
+/// Everything is always looked at: `full` and `background`, which say how much another server is to do, are accepted
+/// and make no difference. Nothing is repaired; `repair: true` is refused, and so is `metadata: true`, for there is no
+/// metadata apart from the catalog.
 extension Router {
     func validate(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)

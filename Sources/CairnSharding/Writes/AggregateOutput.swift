@@ -3,15 +3,15 @@ import CairnQuery
 
 /// `$out` and `$merge`: results of a pipeline that are written instead of given to the client.
 ///
-/// Both write through `insert` and `update`, so that what they store is placed, replicated and checked as a client's writes
-/// are. The pipeline reads at one version, so a target that is also the source is read as it was before.
+/// Both write through `insert` and `update`, so that what they store is placed, replicated and checked as a client's
+/// writes are. The pipeline reads at one version, so a target that is also the source is read as it was before.
 ///
-/// **`$merge`** changes document by document, as its results come: a reader sees some of them before others, and an error
-/// leaves what was written before it.
+/// **`$merge`** changes document by document, as its results come: a reader sees some of them before others, and an
+/// error leaves what was written before it.
 ///
-/// **`$out`** fills a collection of its own, `tmp.agg_out.…`, with the options and indexes of the target, and then gives it the
-/// target's name in one step of the catalog (``replaceCollection(_:over:since:_:)``). A reader sees the old documents
-/// until then and the new ones after; an error before that leaves the target as it was.
+/// **`$out`** fills a collection of its own, `tmp.agg_out.…`, with the options and indexes of the target, and then
+/// gives it the target's name in one step of the catalog (``replaceCollection(_:over:since:_:)``). A reader sees the
+/// old documents until then and the new ones after; an error before that leaves the target as it was.
 extension Router {
     /// Runs a pipeline to its end and writes what it gives.
     func write(

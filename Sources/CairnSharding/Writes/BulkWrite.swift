@@ -3,8 +3,9 @@ import CairnQuery
 
 /// `bulkWrite`: insertions, updates and deletions in any collections of any databases.
 ///
-/// Operations are carried out as `insert`, `update` and `delete` would: in order, neighbours of one kind in one collection
-/// together; without an order all of one kind in one collection together. What came of each is read through a cursor.
+/// Operations are carried out as `insert`, `update` and `delete` would: in order, neighbours of one kind in one
+/// collection together; without an order all of one kind in one collection together. What came of each is read through
+/// a cursor.
 extension Router {
     func bulkWrite(_ command: ClientCommand) async throws(QueryError) -> Document {
         let request = try await apartIfMany(command) { () throws(QueryError) in try BulkRequest(command) }
@@ -138,8 +139,8 @@ private final class BulkWriter {
         }
     }
 
-    /// Notes what came of each operation of a batch: an error, or what `reply` says. Behind an error of an ordered batch
-    /// nothing was carried out.
+    /// Notes what came of each operation of a batch: an error, or what `reply` says. Behind an error of an ordered
+    /// batch nothing was carried out.
     private func settle(
         _ operations: [BulkOperation], _ errors: [(index: Int, error: Document)],
         _ reply: (BulkOperation) -> Document

@@ -3,17 +3,18 @@ import CairnQuery
 
 /// `insert`.
 ///
-/// **Ordered batches over several groups.** MongoDB's promise is that the first error stops the batch: nothing behind it is
-/// stored. Sending the documents one group after the other would keep the promise and cost a round of replication a run, so it
-/// is kept another way. What can go wrong with a document is known before the batch is sent: its `_id` exists already, or
-/// occurs twice in the batch, or has a forbidden type (in a spread collection `_id` is the only unique index), or the document
-/// is too large. So the router asks all groups at once which of the `_id`s exist, and sends the documents before the first
-/// suspect to their groups in parallel, then the suspect alone, and goes on behind it if it was no error after all. Collections
-/// with a validator, whose verdict is not known before, are sent run by run. `_id`s that this router has just made need no
-/// asking.
+/// **Ordered batches over several groups.** MongoDB's promise is that the first error stops the batch: nothing behind
+/// it is stored. Sending the documents one group after the other would keep the promise and cost a round of replication
+/// a run, so it is kept another way. What can go wrong with a document is known before the batch is sent: its `_id`
+/// exists already, or occurs twice in the batch, or has a forbidden type (in a spread collection `_id` is the only
+/// unique index), or the document is too large. So the router asks all groups at once which of the `_id`s exist, and
+/// sends the documents before the first suspect to their groups in parallel, then the suspect alone, and goes on behind
+/// it if it was no error after all. Collections with a validator, whose verdict is not known before, are sent run by
+/// run. `_id`s that this router has just made need no asking.
 ///
-/// What remains is a race: another client stores one of the `_id`s between question and batch. Then the error is reported for
-/// that document as it should be, but documents behind it that went to other groups are stored, and `n` counts them.
+/// What remains is a race: another client stores one of the `_id`s between question and batch. Then the error is
+/// reported for that document as it should be, but documents behind it that went to other groups are stored, and `n`
+/// counts them.
 extension Router {
     func insert(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)

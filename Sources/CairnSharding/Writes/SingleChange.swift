@@ -74,7 +74,8 @@ extension Router {
         _ = try await carryOut(.upsert(filter: change.filter.and(id: id)), chunk, claim?.attempt)
     }
 
-    /// The first document that matches: in the order of the sort, else in that of `_id`, as far as each chunk goes by it.
+    /// The first document that matches: in the order of the sort, else in that of `_id`, as far as each chunk goes by
+    /// it.
     private func firstMatch(
         _ change: SingleChange, _ collation: Collation?, in descriptor: CollectionDescriptor,
         confirming confirmations: [Question], _ context: CommandContext

@@ -75,8 +75,8 @@ struct CommandFields: Sendable {
     ///   - name: the command, as messages name it.
     ///   - sequences: document sequences, which stand for arrays of the body.
     ///   - isStrict: whether only what the Stable API has may pass.
-    /// - Throws: code 40415 for an unknown field, 14 for a value of the wrong type, 323 for a field that is not in the Stable
-    ///   API.
+    /// - Throws: code 40415 for an unknown field, 14 for a value of the wrong type, 323 for a field that is not in the
+    ///   Stable API.
     func check(
         _ body: Document, _ sequences: [OpMsg.Sequence], of name: String, isStrict: Bool
     ) throws(QueryError) {
