@@ -10,7 +10,7 @@ import Yams
 public enum ConfigurationLoader {
     /// Every key that a file may hold.
     static let keys: Set<String> = [
-        "node.id", "node.data", "node.listen", "node.event-loops", "node.sessions.connections", "node.test-commands",
+        "node.id", "node.data", "node.listen", "node.event-loops", "node.connections", "node.test-commands",
         "node.level",
         "cluster.name", "cluster.nodes", "cluster.groups", "cluster.replicas",
         "cluster.rebuild-after-seconds", "cluster.spread-at-bytes",
@@ -84,7 +84,7 @@ public enum ConfigurationLoader {
         if let value = try reader.integer("node.id") { result.node = NodeID(rawValue: UInt64(max(value, 0))) }
         if let value = try reader.integer("node.event-loops") { result.eventLoops = value }
         if let value = try reader.integer("node.level") { result.level = value }
-        if let value = try reader.integer("node.sessions.connections") { result.connectionsMax = value }
+        if let value = try reader.integer("node.connections") { result.connectionsMax = value }
         if let value = try reader.boolean("node.test-commands") { result.testCommandsEnabled = value }
         // Of no file: nobody keeps a bug in a configuration.
         if let names = try reader.string("defect") {

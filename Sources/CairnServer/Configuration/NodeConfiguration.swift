@@ -240,7 +240,7 @@ public struct NodeConfiguration: Sendable {
             (16...10_000_000).contains(logEntriesMax), "raft.log-entries", "\(logEntriesMax) is out of range",
             "leave it out")
         try check(
-            (1...1_000_000).contains(connectionsMax), "node.sessions.connections", "\(connectionsMax) is out of range",
+            (1...1_000_000).contains(connectionsMax), "node.connections", "\(connectionsMax) is out of range",
             "leave it out")
         try check(
             (1...256).contains(readerThreads), "storage.reader-threads", "\(readerThreads) is not in 1...256",
