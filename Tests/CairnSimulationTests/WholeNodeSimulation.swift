@@ -9,17 +9,15 @@ import Testing
 /// - `CAIRN_SOAK_MINUTES=M` goes on with new seeds for so long.
 @Suite struct WholeNodeSimulation {
     private static let environment = ProcessInfo.processInfo.environment
-    private static let only = environment["CAIRN_SEED"].flatMap { UInt64($0) }
     private static let soaks = environment["CAIRN_SOAK_MINUTES"] != nil
-    private static let seeds =
-        only.map { $0...$0 } ?? 1...(environment["CAIRN_SEEDS"].flatMap { UInt64($0) } ?? (soaks ? 1 : 300))
+    private static let count = environment["CAIRN_SEEDS"].flatMap { UInt64($0) } ?? (soaks ? 1 : 300)
 
-    @Test(arguments: seeds)
+    @Test(arguments: Seeds.range(count: count))
     func promisesAreKeptUnderFaultsAndLifeReturnsAfterThem(seed: UInt64) throws {
         try Self.run(seed)
     }
 
-    @Test(arguments: only.map { $0...$0 } ?? 1...20)
+    @Test(arguments: Seeds.range(count: 20))
     func nodesOfTwoLevelsKeepThePromisesAndRiseTogether(seed: UInt64) {
         var random = SeededGenerator(seed: seed)
         var plan = Plan(drawnFrom: &random)
@@ -51,7 +49,7 @@ import Testing
         try Data().write(to: URL(fileURLWithPath: mark))
         defer { try? FileManager.default.removeItem(atPath: mark) }
         let simulation = Simulation(seed: seed)
-        if only != nil {
+        if Seeds.only != nil {
             print(simulation.plan)
             simulation.onTrace = { print($0) }
         }

@@ -1,6 +1,6 @@
 import Foundation
 
-/// Runs a test from many seeds: a fixed number in a usual run, until the clock in a soak.
+/// Runs a test from many seeds: a fixed number of ``Seeds`` in a usual run, until the clock in a soak.
 ///
 /// - `CAIRN_SEED=N` runs that one seed.
 /// - `CAIRN_SOAK_MINUTES=M` goes on with seeds that no run before is likely to have had, until `M` minutes are over.
@@ -33,10 +33,9 @@ public struct SeededRuns: Sendable {
                     description: "seed \(seed): \(error)\nrepeat with: CAIRN_SEED=\(seed) swift test --filter \(suite)")
             }
         }
-        if let seed = environment["CAIRN_SEED"].flatMap({ UInt64($0) }) { return try run(seed) }
-        let minutes = environment["CAIRN_SOAK_MINUTES"].flatMap { Double($0) }
-        for seed in 1...UInt64(count) { try run(seed) }
-        guard let minutes else { return }
+        let seeds = Seeds.range(count: UInt64(count))
+        for seed in seeds { try run(seed) }
+        guard Seeds.only == nil, let minutes = environment["CAIRN_SOAK_MINUTES"].flatMap({ Double($0) }) else { return }
         let start = ContinuousClock.now
         let first = UInt64.random(in: 1 << 20..<1 << 52)
         var seed = first
@@ -45,6 +44,6 @@ public struct SeededRuns: Sendable {
             try run(seed)
             seed += 1
         }
-        print("\(suite): seeds 1 to \(count) and \(first) to \(seed - 1), \(seed - first) of them, passed")
+        print("\(suite): seeds \(seeds) and \(first)...\(seed - 1), \(seed - first) of them, passed")
     }
 }

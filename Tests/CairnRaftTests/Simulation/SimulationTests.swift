@@ -10,9 +10,7 @@ import Testing
     private static let count = environment["CAIRN_SEEDS"].flatMap { UInt64($0) } ?? 200
 
     @Test func safetyHoldsUnderFaultsAndLifeReturnsAfterThem() {
-        var seeds = 1...Self.count
-        let only = Self.environment["CAIRN_SEED"].flatMap { UInt64($0) }
-        if let only { seeds = only...only }
+        let seeds = Seeds.range(count: Self.count)
         var events = 0
         var writes = 0
         var reads = 0
@@ -20,7 +18,7 @@ import Testing
         var silences = 0
         for seed in seeds {
             let simulation = Simulation(seed: seed)
-            if only != nil {
+            if Seeds.only != nil {
                 print(simulation.plan)
                 simulation.trace = { print($0) }
             }
@@ -40,7 +38,7 @@ import Testing
             "\(seeds.count) seeds, \(events) events, \(writes) writes, \(reads) reads, \(leaseReads) lease reads, "
                 + "\(silences) silences")
         // A rig in which nothing happens finds nothing.
-        if only == nil {
+        if Seeds.only == nil {
             #expect(writes > 10 * seeds.count && reads > seeds.count && leaseReads > seeds.count)
             #expect(silences > seeds.count)
         }

@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnDatabase
+import CairnDefects
 import CairnFiles
 import CairnRaft
 import CairnReplica
@@ -122,7 +123,8 @@ final class SimulatedProcess {
 
     /// After every step. A disk that has failed, or lost its power, ends the process wherever it stood.
     private func checkInvariants() {
-        guard !hasEnded, fatalFailure == nil else { return }
+        // A deliberate bug has to show as a broken promise; a trap would end the hunt for it.
+        guard !hasEnded, fatalFailure == nil, simulation.defects == Defects() else { return }
         log?.checkInvariants()
         for group in groupsInOrder { group.checkInvariants() }
     }
