@@ -1,13 +1,15 @@
 """Real clusters for tests: started by scripts/cluster in a folder and on ports of their own, gone afterwards."""
 
+import collections
+import itertools
 import os
 import pathlib
-import random
 import re
 import shutil
 import socket
 import struct
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -18,21 +20,9 @@ import pytest
 from pymongo import MongoClient
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "scripts/lib"))
 
-
-def free_base_port():
-    """A base port for which all ports that a cluster of five needs are free, below those that outgoing connections get."""
-    for _ in range(200):
-        base = random.randrange(20000, 31000)
-        try:
-            for offset in [*range(5), *range(100, 105), *range(1000, 1005)]:
-                with socket.socket() as probe:
-                    probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                    probe.bind(("127.0.0.1", base + offset))
-            return base
-        except OSError:
-            continue
-    raise RuntimeError("no free ports")
+from ports import free_base_port, release  # noqa: E402
 
 
 def raw_command(address, command, seconds=20):
@@ -55,8 +45,6 @@ STRICT = os.environ.get("CAIRN_STRICT") == "1"
 HELD_MILLISECONDS_MAX = int(os.environ.get("CAIRN_HELD_MILLISECONDS_MAX", "100"))
 # For tests marked `largest_documents`. A loop copies a document whole, into pages that a busy machine is slow to give.
 HELD_BY_LARGEST_DOCUMENTS_FACTOR = 1 if STRICT else 5
-# Test -> the longest of the turns that its nodes have logged.
-LONGEST_TURNS = {}
 
 
 def worked_milliseconds(line):
@@ -184,6 +172,7 @@ class Cluster:
         self.close_clients()
         self.run("wipe", check=False)
         shutil.rmtree(self.directory, ignore_errors=True)
+        release(self.base)
 
 
 @pytest.fixture(scope="session")
@@ -219,7 +208,7 @@ def nothing_holds_a_node(request):
     yield
     lines = [line for cluster in list(Cluster.all) for line in cluster.long_turns()]
     if lines:
-        LONGEST_TURNS[request.node.name] = max(lines, key=worked_milliseconds)
+        request.node.user_properties.append(("longest turn", max(lines, key=worked_milliseconds)))
     factor = HELD_BY_LARGEST_DOCUMENTS_FACTOR if request.node.get_closest_marker("largest_documents") else 1
     held = [line for line in lines if worked_milliseconds(line) > factor * HELD_MILLISECONDS_MAX]
     assert not held, "\n".join(held)
@@ -230,9 +219,16 @@ def pytest_configure(config):
 
 
 def pytest_terminal_summary(terminalreporter):
-    """Names what held a node for too short a time to fail its test."""
-    for test, line in LONGEST_TURNS.items():
-        terminalreporter.write_line(f"held for {worked_milliseconds(line)} ms in {test}: {line[:400]}")
+    """Names what held a node for too short a time to fail its test, and the files that took longest."""
+    seconds = collections.Counter()
+    for report in itertools.chain.from_iterable(terminalreporter.stats.values()):
+        if not isinstance(report, pytest.TestReport):
+            continue
+        seconds[report.fspath] += report.duration
+        if line := dict(report.user_properties).get("longest turn"):
+            terminalreporter.write_line(f"held for {worked_milliseconds(line)} ms in {report.head_line}: {line[:400]}")
+    for file, took in seconds.most_common(10):
+        terminalreporter.write_line(f"{took:6.0f} s  {file}")
 
 
 @pytest.fixture(autouse=True)

@@ -534,7 +534,8 @@ def test_a_folder_refuses_other_values_of_the_keys_that_cannot_change_and_takes_
         assert "was made with" in said, (name, said)
 
     for name, key in KEYS.items():
-        if key.later != "no" and RANGE.fullmatch(key.range):
+        # The default level is the highest; test_levels.py changes it.
+        if key.later != "no" and RANGE.fullmatch(key.range) and name != "node.level":
             is_number = key.default[0].isdigit() and number(key.default) > 0
             reader.environment[variable(name)] = str(
                 2 * number(key.default) if is_number else 512 << 20

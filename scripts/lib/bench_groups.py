@@ -14,31 +14,13 @@ import subprocess
 import sys
 import time
 
+from ports import free_base_port
 from pymongo import MongoClient, WriteConcern
 from pymongo.errors import PyMongoError
 
 NODES = 3
 # What the figures are to stay below.
 BOUNDS = {"first start": 5.0, "restart": 5.0, "idle CPU": 2.0}
-
-
-def free_base_port():
-    """A base port for which the three ports of each node are free, below those that outgoing connections get."""
-    for _ in range(200):
-        base = random.randrange(20000, 31000)
-        probes = []
-        try:
-            for offset in [*range(NODES), *range(100, 100 + NODES), *range(1000, 1000 + NODES)]:
-                probe = socket.socket()
-                probes.append(probe)
-                probe.bind(("127.0.0.1", base + offset))
-            return base
-        except OSError:
-            continue
-        finally:
-            for probe in probes:
-                probe.close()
-    raise RuntimeError("no free ports")
 
 
 class Node:

@@ -6,11 +6,11 @@ import os
 import random
 import re
 import shutil
-import socket
 import subprocess
 import urllib.error
 import urllib.request
 
+import ports
 from faults.relay import Relay
 
 
@@ -18,33 +18,16 @@ class Loopback:
     """All nodes on 127.0.0.1, cut off by the test commands that scripts/cluster uses too."""
 
     name = "loopback"
-    offsets = (0, 100, 1000)
 
     def set_up(self, size):
-        # Some more than there are nodes: others may join.
-        self.base = self.free_base(size + 10)
+        self.base = ports.free_base_port()
 
     def tear_down(self):
         pass
 
-    @classmethod
-    def free_base(cls, count):
-        """A base of free ports, below those that outgoing connections get."""
-        for _ in range(200):
-            base = random.SystemRandom().randrange(20000, 31000)
-            try:
-                for offset in (start + number for start in cls.offsets for number in range(count)):
-                    with socket.socket() as probe:
-                        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                        probe.bind(("127.0.0.1", base + offset))
-                return base
-            except OSError:
-                continue
-        raise RuntimeError("no free ports")
-
     def addresses(self, number):
         """The addresses for clients, peers and HTTP."""
-        return tuple(f"127.0.0.1:{self.base + offset + number - 1}" for offset in self.offsets)
+        return tuple(f"127.0.0.1:{self.base + offset + number - 1}" for offset in ports.OFFSETS)
 
     def prefix(self, number):
         """What comes before the command that starts a node."""

@@ -1,0 +1,50 @@
+# Sourced by scripts/test: runs its parts one after the other or side by side, and keeps what each took.
+
+part_logs=$(mktemp -d)
+parts_beside=()
+
+# A part in the background has a process group of its own, so that its nodes and compilers end with it.
+end_parts() {
+    local part
+    for part in ${parts_beside[@]+"${parts_beside[@]}"}; do kill -TERM -- "-${part#* }" 2>/dev/null || true; done
+    rm -rf "$part_logs"
+}
+trap end_parts EXIT
+
+# part NAME COMMAND...: runs the command and notes its time. A failure is noted too, and the script goes on.
+part() {
+    local name=$1 began=$SECONDS verdict=passed
+    shift
+    echo "== $name"
+    "$@" || verdict=FAILED
+    printf '%-10s %6d s %6d s  %s\n' "$name" "$began" $((SECONDS - began)) $verdict >>"$part_logs/table"
+}
+
+# beside NAME COMMAND...: the same in the background. `gather` waits for it, and prints its output in one piece.
+beside() {
+    set -m
+    part "$@" >"$part_logs/$1.log" 2>&1 </dev/null &
+    set +m
+    parts_beside+=("$1 $!")
+}
+
+gather() {
+    local part
+    for part in ${parts_beside[@]+"${parts_beside[@]}"}; do
+        wait "${part#* }" || echo "${part% *} was killed: FAILED" >>"$part_logs/table"
+        cat "$part_logs/${part% *}.log"
+    done
+    parts_beside=()
+}
+
+# has_failed [NAME]: whether that part has failed, or any.
+has_failed() { grep -q "^${1:-}.*FAILED$" "$part_logs/table"; }
+
+# Prints the table of parts and ends the script.
+finish() {
+    gather
+    printf '\n%-10s %8s %8s\n' part began took
+    sort -s -n -k2,2 "$part_logs/table"
+    printf '%-10s %6d s %6d s\n' all 0 $SECONDS
+    if has_failed; then exit 1; else exit 0; fi
+}
