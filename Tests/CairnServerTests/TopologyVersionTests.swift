@@ -48,7 +48,9 @@ import Testing
 
     private func request(_ body: Document, _ flags: OpMsg.Flags) throws -> ClientRequest {
         let bytes = OpMsg(flags: flags, body: body).encoded(requestID: 1, responseTo: 0)
-        guard case .request(let request) = try ClientMessage(parsing: bytes[...], CommandTable()) else { throw WireError.truncated }
+        guard case .request(let request) = try ClientMessage(parsing: bytes[...], CommandTable()) else {
+            throw WireError.truncated
+        }
         return request
     }
 

@@ -1,9 +1,32 @@
+import CairnBSON
 import CairnProtocol
 import CairnWire
 
 /// The message of the command `{cairnGroupCall: <request bytes>, group: <number>, $db: "admin"}`, written in one piece: the
 /// request goes into it without a document, a binary value and a message of its own in between, each of which would copy it.
-enum GroupCallMessage {
+package enum GroupCallMessage {
+    /// Where the request begins in the body, and what follows it around the four bytes of the group's number.
+    private static let requestOffset = 25
+    private static let beforeGroup = Array("\u{12}group\0".utf8)
+    private static let afterGroup = Array("\0\0\0\0\u{2}$db\0\u{6}\0\0\0admin\0\0".utf8)
+
+    /// Reads a `cairnGroupCall` that has exactly the fields which ``encoded(_:to:requestID:)`` writes, by their places.
+    ///
+    /// - Returns: nil for any other body, which then has to be looked at field by field.
+    package static func contents(of body: Document) -> (group: GroupID, request: ArraySlice<UInt8>)? {
+        let bytes = body.bytes
+        let (start, groupAt) = (bytes.startIndex + requestOffset, bytes.endIndex - afterGroup.count - 4)
+        let end = groupAt - beforeGroup.count
+        func number(at place: Int) -> UInt32 { (0..<4).reduce(0) { $0 | UInt32(bytes[place + $1]) << (8 * $1) } }
+        func has(_ expected: [UInt8], at place: Int) -> Bool {
+            expected.indices.allSatisfy { bytes[place + $0] == expected[$0] }
+        }
+        guard start <= end, bytes[bytes.startIndex + 4] == 0x05, number(at: start - 5) == end - start,
+            bytes[start - 1] == 0, has(beforeGroup, at: end), has(afterGroup, at: groupAt + 4)
+        else { return nil }
+        return (GroupID(number(at: groupAt)), bytes[start..<end])
+    }
+
     static func encoded(_ request: GroupRequest, to group: GroupID, requestID: Int32) -> [UInt8] {
         var bytes: [UInt8] = []
         bytes.reserveCapacity(request.encodedBytesMax + 128)

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnClient
 import CairnDatabase
 import CairnQuery
 import CairnReplication
@@ -24,7 +25,11 @@ enum GroupCallCommand {
         on connection: ClientConnection, node: isolated NodeLoop
     ) {
         do throws(QueryError) {
-            _ = try node.admit(request, as: command, checked: checked, on: connection)
+            // To check the fields of the usual message one by one would add a fifteenth to a point read.
+            let usual = request.sequences.isEmpty ? GroupCallMessage.contents(of: request.body) : nil
+            let fields = usual == nil ? checked : .success(GenericArguments())
+            _ = try node.admit(request, as: command, checked: fields, on: connection)
+            if let usual { return call(usual.group, usual.request, for: request, on: connection, node: node) }
             guard case .binary(let payload)? = request.body.first?.value,
                 let group = request.body["group"]?.int64Exactly.flatMap({ UInt32(exactly: $0) })
             else { throw QueryError(.badValue, "\(command.name) takes binary data and the number of a group") }

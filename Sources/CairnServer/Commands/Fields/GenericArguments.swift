@@ -13,6 +13,9 @@ struct GenericArguments: Sendable {
     private(set) var wantsHelp = false
     private(set) var writeConcern: WriteConcern?
 
+    /// Those of a command that has none.
+    init() {}
+
     /// - Throws: what MongoDB says to an argument of the wrong type or value.
     init(_ body: Document) throws(QueryError) {
         var apiVersion: String?
