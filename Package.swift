@@ -37,12 +37,16 @@ let package = Package(
     ],
     dependencies: [
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
+        .package(url: "https://github.com/apple/swift-asn1", from: "1.7.4"),
+        .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),
         .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
         .package(
             url: "https://github.com/apple/swift-configuration", from: "1.4.0",
             traits: [.defaults, "YAML", "CommandLineArguments"]),
+        .package(url: "https://github.com/apple/swift-crypto", from: "4.5.2"),
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
+        .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
         .package(url: "https://github.com/apple/swift-system", from: "1.8.1"),
         .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
         .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
@@ -94,6 +98,10 @@ let package = Package(
             // Collations are those of the ICU that comes with the toolchain.
             linkerSettings: [.linkedLibrary("_FoundationICU")]),
         .target(
+            name: "CairnSecurity", dependencies: ["COpenSSL", "CairnBSON", "CairnQuery"], swiftSettings: swiftSettings,
+            // For SASLprep.
+            linkerSettings: [.linkedLibrary("_FoundationICU")]),
+        .target(
             name: "CairnProtocol", dependencies: ["COpenSSL", "CairnBSON", "CairnIdentifiers", "CairnQuery"],
             swiftSettings: swiftSettings),
         .target(
@@ -115,16 +123,25 @@ let package = Package(
             ],
             swiftSettings: swiftSettings),
         .target(
-            name: "CairnSharding", dependencies: ["CairnBSON", "CairnProtocol", "CairnQuery"],
+            name: "CairnSharding", dependencies: ["CairnBSON", "CairnProtocol", "CairnQuery", "CairnSecurity"],
             swiftSettings: swiftSettings),
 
         // The shells: sockets, clocks and threads.
         .target(
+            name: "CairnCertificates",
+            dependencies: [
+                .product(name: "Crypto", package: "swift-crypto"), .product(name: "SwiftASN1", package: "swift-asn1"),
+                .product(name: "X509", package: "swift-certificates"),
+            ],
+            swiftSettings: swiftSettings),
+        .target(
             name: "CairnClient",
             dependencies: [
-                "CairnBSON", "CairnProtocol", "CairnQuery", "CairnSharding", "CairnWire",
+                "CairnBSON", "CairnProtocol", "CairnQuery", "CairnSecurity", "CairnSharding", "CairnWire",
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
+                .product(name: "NIOSSL", package: "swift-nio-ssl"),
+                .product(name: "NIOTLS", package: "swift-nio"),
                 .product(name: "Logging", package: "swift-log"),
             ],
             swiftSettings: swiftSettings),
@@ -134,7 +151,12 @@ let package = Package(
                 "CMalloc",
                 "CairnBSON", "CairnDefects", "CairnWire", "CairnFiles", "CairnStorage", "CairnRaft", "CairnQuery",
                 "CairnDatabase", "CairnProtocol",
-                "CairnReplication", "CairnReplica", "CairnSharding", "CairnClient",
+                "CairnReplication", "CairnReplica", "CairnSecurity", "CairnSharding", "CairnClient",
+                "CairnCertificates",
+                .product(name: "Crypto", package: "swift-crypto"),
+                .product(name: "HummingbirdCore", package: "hummingbird"),
+                .product(name: "NIOSSL", package: "swift-nio-ssl"),
+                .product(name: "OrderedCollections", package: "swift-collections"),
                 .product(name: "Configuration", package: "swift-configuration"),
                 .product(name: "Hummingbird", package: "hummingbird"),
                 .product(name: "Logging", package: "swift-log"),
@@ -143,6 +165,7 @@ let package = Package(
                 .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
                 .product(name: "SystemPackage", package: "swift-system"),
+                .product(name: "UnixSignals", package: "swift-service-lifecycle"),
                 .product(name: "Yams", package: "Yams"),
             ],
             swiftSettings: swiftSettings),
@@ -151,7 +174,7 @@ let package = Package(
             dependencies: [
                 "CairnBSON", "CairnClient", "CairnDatabase", "CairnProtocol", "CairnFiles", "CairnRaft",
                 "CairnReplication",
-                "CairnServer", "CairnReplica", "CairnSharding", "CairnWire",
+                "CairnCertificates", "CairnSecurity", "CairnServer", "CairnSharding", "CairnWire",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "Configuration", package: "swift-configuration"),
                 .product(name: "Histogram", package: "hdrhistogram-swift"),
@@ -203,6 +226,9 @@ let package = Package(
                 "CairnBSON", "CairnQuery", "CairnTestSupport",
             ], swiftSettings: suiteSettings),
         .testTarget(
+            name: "CairnSecurityTests", dependencies: ["CairnBSON", "CairnQuery", "CairnSecurity", "CairnTestSupport"],
+            swiftSettings: suiteSettings),
+        .testTarget(
             name: "CairnDatabaseTests",
             dependencies: [
                 "CairnBSON", "CairnDatabase", "CairnProtocol", "CairnFiles", "CairnQuery", "CairnSimulator",
@@ -222,7 +248,7 @@ let package = Package(
             dependencies: [
                 "CairnBSON", "CairnDatabase", "CairnProtocol", "CairnFiles", "CairnQuery", "CairnRaft",
                 "CairnReplication",
-                "CairnReplica", "CairnSharding", "CairnSimulator", "CairnStorage", "CairnTestSupport",
+                "CairnReplica", "CairnSecurity", "CairnSharding", "CairnSimulator", "CairnStorage", "CairnTestSupport",
             ],
             exclude: ["Scripts"], swiftSettings: suiteSettings),
         .testTarget(
@@ -238,7 +264,8 @@ let package = Package(
             dependencies: [
                 "CairnBSON", "CairnClient", "CairnDatabase", "CairnProtocol", "CairnDefects", "CairnFiles",
                 "CairnQuery",
-                "CairnRaft", "CairnReplication", "CairnServer", "CairnReplica", "CairnSharding", "CairnSimulator",
+                "CairnRaft", "CairnReplication", "CairnServer", "CairnReplica", "CairnSecurity", "CairnSharding",
+                "CairnSimulator",
                 "CairnStorage",
                 "CairnTestSupport", "CairnWire", .product(name: "NIOEmbedded", package: "swift-nio"),
             ],

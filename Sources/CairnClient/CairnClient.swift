@@ -17,6 +17,9 @@ import Synchronization
 ///
 /// Operations that a change of leaders interrupts are repeated until their deadline; a write is applied once however often
 /// it is sent. May be used from any task; one client serves many.
+///
+/// A request to a group passes by the checks of a user's rights. So a client that logs in routes for itself only with
+/// the role `__system`, and otherwise sends its commands to a node's router.
 public final class CairnClient: Sendable {
     let core: RoutingCore
     private let isClosed = Atomic(false)
@@ -30,14 +33,17 @@ public final class CairnClient: Sendable {
 
     /// Learns the cluster from the first of the hosts that answers.
     ///
-    /// - Throws: ``ClientError`` with code `badAddress` or `unreachable`.
+    /// - Throws: ``ClientError`` with code `badAddress` or `unreachable`, or `server` when the login is refused.
     public static func connect(to address: String) async throws(ClientError) -> CairnClient {
-        let hosts = try ConnectionString(address)
+        try await connect(through: try ConnectionString(address))
+    }
+
+    package static func connect(through hosts: ConnectionString) async throws(ClientError) -> CairnClient {
         let eventLoops = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let eventLoop = eventLoops.next()
         do throws(ClientError) {
-            let layout = try await ClusterDiscovery.layout(from: hosts, on: eventLoop)
-            let core = RoutingCore(eventLoop: eventLoop)
+            let (layout, mayRoute) = try await ClusterDiscovery.entrance(hosts, on: eventLoop)
+            let core = RoutingCore(eventLoop: eventLoop, credentials: hosts.credentials, mayRoute: mayRoute)
             await core.start(layout: layout)
             return CairnClient(core: core, eventLoops: eventLoops)
         } catch {
@@ -49,7 +55,7 @@ public final class CairnClient: Sendable {
     /// Another client of the same cluster on the same event loop, with connections of its own.
     public func sibling() async throws(ClientError) -> CairnClient {
         guard let layout = await core.layout else { throw ClientError(.closed, "the client is closed") }
-        let other = RoutingCore(eventLoop: core.eventLoop)
+        let other = RoutingCore(eventLoop: core.eventLoop, credentials: core.credentials, mayRoute: core.relay == nil)
         await other.start(layout: layout)
         return CairnClient(core: other, eventLoops: nil)
     }
@@ -119,6 +125,11 @@ actor RoutingCore {
     nonisolated let eventLoop: any EventLoop
     nonisolated var unownedExecutor: UnownedSerialExecutor { unsafe eventLoop.executor.asUnownedSerialExecutor() }
 
+    nonisolated let credentials: Credentials?
+    /// Carries all commands of a user who may not route for itself.
+    nonisolated let relay: Relay?
+    private var isWatching = false
+
     private let clock: ClientClock
     private let tasks: EventLoopTaskExecutor
     private var router: Router?
@@ -135,7 +146,9 @@ actor RoutingCore {
     /// Waits for the last of them.
     private var drained: CheckedContinuation<Void, Never>?
 
-    init(eventLoop: any EventLoop) {
+    init(eventLoop: any EventLoop, credentials: Credentials?, mayRoute: Bool) {
+        self.credentials = credentials
+        relay = mayRoute ? nil : Relay(credentials: credentials, eventLoop: eventLoop)
         self.eventLoop = eventLoop
         clock = ClientClock(eventLoop: eventLoop)
         tasks = EventLoopTaskExecutor(eventLoop)
@@ -145,7 +158,7 @@ actor RoutingCore {
     func home(of namespace: Namespace) -> CollectionHome? { router?.home(of: namespace) }
 
     func start(layout: ClusterLayout) {
-        let gateway = ClusterGateway(layout: layout, eventLoop: eventLoop) { [weak self] in
+        let gateway = ClusterGateway(layout: layout, credentials: credentials, eventLoop: eventLoop) { [weak self] in
             self?.assumeIsolated { $0.look() }
         }
         self.gateway = gateway
@@ -160,6 +173,14 @@ actor RoutingCore {
         router?.tick()
         secondsUntilLook -= 1
         if secondsUntilLook <= 0, running > 0 { look() }
+        guard let relay, running > 0, !isWatching else { return }
+        isWatching = true
+        running += 1
+        Task.immediate {
+            await relay.watch()
+            isWatching = false
+            ended()
+        }
     }
 
     /// Asks whether nodes have come or gone, unless that was asked a moment ago.
@@ -168,7 +189,7 @@ actor RoutingCore {
         nextLookAt = .max
         running += 1
         Task.immediate {
-            if let newest = await ClusterDiscovery.layout(newerThan: known, on: eventLoop) {
+            if let newest = await ClusterDiscovery.layout(newerThan: known, credentials: credentials, on: eventLoop) {
                 layout = newest
                 router?.adopt(newest)
             }
@@ -191,6 +212,9 @@ actor RoutingCore {
         }
         running += 1
         defer { ended() }
+        if let relay {
+            return try await relay.run(request, nodes: (layout?.nodes ?? []).map(\.clientAddress), timeout: timeout)
+        }
         guard request.declaration != nil else {
             return try await askNode(
                 command.removing("$db").appending("$db", .text(database)), timeout: timeout ?? .seconds(15))
@@ -202,7 +226,7 @@ actor RoutingCore {
     /// For the commands that a node answers itself. Only one node gets it: some must not be carried out twice.
     private func askNode(_ command: Document, timeout: Duration) async throws(ClientError) -> Document {
         let addresses = (layout?.nodes ?? []).map(\.clientAddress)
-        let node = try await ClusterDiscovery.firstAlive(of: addresses, on: eventLoop)
+        let node = try await ClusterDiscovery.firstAlive(of: addresses, as: credentials, on: eventLoop)
         return try await ClusterDiscovery.ask(node, command, on: eventLoop, timeout: TimeAmount(timeout))
     }
 
@@ -217,6 +241,16 @@ actor RoutingCore {
             (router, request) = try prepare(command, sequences: sequences, in: database)
         } catch {
             return answer(.failure(error))
+        }
+        guard relay == nil else {
+            Task.immediate {
+                do throws(ClientError) {
+                    answer(.success(try await run(command, sequences: sequences, in: database, timeout: nil)))
+                } catch {
+                    answer(.failure(error))
+                }
+            }
+            return
         }
         running += 1
         let isBegun = router.begin(request) { outcome in
@@ -259,6 +293,7 @@ actor RoutingCore {
         seconds?.cancel()
         gateway?.close()
         router = nil
+        await relay?.close()
         guard running > 0 else { return }
         await withCheckedContinuation { waiter in
             // The last command may have ended on the way here.

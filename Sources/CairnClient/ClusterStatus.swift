@@ -46,8 +46,10 @@ public struct ClusterStatus: Sendable {
         for node in layout.nodes {
             let reply = try? await withTimeout(.seconds(2), on: eventLoop) {
                 try await ClusterDiscovery.ask(
-                    ConnectionString(node.clientAddress), ["cairnStatus": 1, "$db": "admin"], on: eventLoop)
+                    ConnectionString(node: node.clientAddress, as: address.credentials),
+                    ["cairnStatus": 1, "$db": "admin"], on: eventLoop)
             }
+            if let refusal = reply.flatMap(ClientError.inside) { throw refusal }
             nodes.append(Node(id: node.id.rawValue, address: node.clientAddress, reply: reply))
         }
         let groups = layout.groups.map { group -> Group in

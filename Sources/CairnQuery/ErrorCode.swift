@@ -50,6 +50,7 @@ public struct ErrorCode: RawRepresentable, Hashable, Comparable, Sendable, Custo
     public static let lockBusy = ErrorCode(46)
     public static let noMatchingDocument = ErrorCode(47)
     public static let namespaceExists = ErrorCode(48)
+    public static let invalidRoleModification = ErrorCode(49)
     public static let maxTimeMSExpired = ErrorCode(50)
     public static let manualInterventionRequired = ErrorCode(51)
     public static let dollarPrefixedFieldName = ErrorCode(52)
@@ -183,6 +184,7 @@ public struct ErrorCode: RawRepresentable, Hashable, Comparable, Sendable, Custo
     public static let apiVersionError = ErrorCode(322)
     public static let apiStrictError = ErrorCode(323)
     public static let apiDeprecationError = ErrorCode(324)
+    public static let mechanismUnavailable = ErrorCode(334)
     public static let socketException = ErrorCode(9001)
     public static let notWritablePrimary = ErrorCode(10107)
     public static let bsonObjectTooLarge = ErrorCode(10334)
@@ -250,6 +252,7 @@ public struct ErrorCode: RawRepresentable, Hashable, Comparable, Sendable, Custo
         46: "LockBusy",
         47: "NoMatchingDocument",
         48: "NamespaceExists",
+        49: "InvalidRoleModification",
         50: "MaxTimeMSExpired",
         51: "ManualInterventionRequired",
         52: "DollarPrefixedFieldName",
@@ -383,6 +386,7 @@ public struct ErrorCode: RawRepresentable, Hashable, Comparable, Sendable, Custo
         322: "APIVersionError",
         323: "APIStrictError",
         324: "APIDeprecationError",
+        334: "MechanismUnavailable",
         9001: "SocketException",
         10107: "NotWritablePrimary",
         10334: "BSONObjectTooLarge",

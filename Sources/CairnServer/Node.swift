@@ -53,6 +53,13 @@ public final class Node: Service {
                 "this node has deliberate bugs and loses data",
                 metadata: ["defects": "\(configuration.defects.list.map(\.rawValue).joined(separator: ","))"])
         }
+        if let warning = configuration.exposure { shared.logger.warning("\(warning)") }
+        try shared.tls.load()
+        let renewal = Task { [tls = shared.tls] in await tls.watch() }
+        defer { renewal.cancel() }
+        try shared.audit?.open()
+        let rotation = shared.audit.map { log in Task { await log.followHangUps() } }
+        defer { rotation?.cancel() }
         let storage = try NodeStorage.open(configuration, logger: shared.logger)
         shared.dataKeys.withLock { $0 = storage.dataKeys }
         if let stored = try storage.storedLayout() { _ = shared.adopt(stored) }
@@ -73,12 +80,12 @@ public final class Node: Service {
                 node: configuration.node, link: storage.identity.link, acquaintances: storage.acquaintances,
                 levels: peers.levels,
                 inbox: NodeInbox(loops: loops, shared: shared, clusterNumber: storage.identity.link.number),
-                barrier: barrier, logger: shared.logger
+                barrier: barrier, logger: shared.logger, door: TLSDoor(.peer, shared)
             ).start(on: $0, group: eventLoops)
         }
         let clients = ClientListener(
             loops: loops, connectionsMax: configuration.connectionsMax, connectionCount: shared.connectionCount,
-            logger: shared.logger)
+            logger: shared.logger, door: TLSDoor(.client, shared))
         var clientListeners: [any Channel] = []
         for endpoint in configuration.clientEndpoints {
             let key = configuration.listenAddresses.isEmpty ? "cluster.nodes" : "node.listen"
@@ -109,6 +116,7 @@ public final class Node: Service {
         // What computes for long there was interrupted, with the commands of this node's clients and with its groups.
         try? await shared.longQueryThreads.shutdownGracefully()
         await storage.close()
+        await shared.audit?.close()
         try await eventLoops.shutdownGracefully()
         try await deputy.stop()
         shared.logger.info("node is down", metadata: ["node": "\(configuration.node.rawValue)"])

@@ -12,6 +12,9 @@ final class NodeShared: Sendable {
     let configuration: NodeConfiguration
     private let newestLayout: Mutex<ClusterLayout>
     let commands: CommandTable
+    let users: NodeUsers
+    let tls: NodeTLS
+    let audit: AuditLog?
     let failPoints = FailPointTable()
     let topology = NodeTopology()
     let profiler = Profiler()
@@ -37,12 +40,18 @@ final class NodeShared: Sendable {
     init(configuration: NodeConfiguration, layout: ClusterLayout, arguments: [String], logger: Logger) {
         self.configuration = configuration
         commands = CommandTable(includesTestCommands: configuration.testCommandsEnabled)
+        users = NodeUsers(configuration.users)
+        tls = NodeTLS(configuration, logger: logger)
+        audit = AuditLog(configuration.audit, node: configuration.node.rawValue, logger: logger)
         self.arguments = arguments
         self.logger = logger
         newestLayout = Mutex(layout)
         longQueryHelpers = LongQueryHelpers(longQueryThreads)
         longQueryThreads.start()
     }
+
+    /// What the owner should see to, for `cairn status` and the node's page.
+    var warnings: [String] { [configuration.exposure, tls.warning].compactMap(\.self) }
 
     /// The newest layout that this process has heard of.
     var layout: ClusterLayout { newestLayout.withLock { $0 } }

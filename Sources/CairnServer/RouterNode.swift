@@ -17,14 +17,22 @@ public final class RouterNode: Service {
     /// - Parameters:
     ///   - address: nodes of the cluster; the first that answers tells of the others.
     ///   - endpoint: where clients connect.
+    ///   - certificate: a file with the router's certificate and key; with it, clients have to use TLS.
+    ///   - authority: a file with the certificates by which users are believed.
     public init(
-        cluster address: ConnectionString, listening endpoint: SocketEndpoint, arguments: [String], logger: Logger
+        cluster address: ConnectionString, listening endpoint: SocketEndpoint, arguments: [String], logger: Logger,
+        certificate: String? = nil, authority: String? = nil
     ) {
         self.address = address
         self.endpoint = endpoint
         self.arguments = arguments
         self.logger = logger
-        configuration = NodeConfiguration(standaloneIn: "", port: endpoint.port)
+        var configuration = NodeConfiguration(standaloneIn: "", port: endpoint.port)
+        // Otherwise it would lend its own rights to whoever reaches it.
+        if address.credentials?.logsIn == true { configuration.users = .require }
+        if certificate != nil { (configuration.tls, configuration.peerTLS) = (.require, .off) }
+        (configuration.tlsFiles.certificate, configuration.tlsFiles.authority) = (certificate, authority)
+        self.configuration = configuration
     }
 
     /// Serves until it is told to shut down.
@@ -35,20 +43,29 @@ public final class RouterNode: Service {
         let observer = LoopTurns.Observer()
         let group = MultiThreadedEventLoopGroup(
             numberOfThreads: configuration.eventLoops, metricsDelegate: observer)
-        let layout = try await ClusterDiscovery.layout(from: address, on: group.next())
+        let (layout, mayRoute) = try await ClusterDiscovery.entrance(address, on: group.next())
+        guard mayRoute else {
+            throw ClientError(.server, "a router's user needs the role __system of the database admin")
+        }
+        let credentials = address.credentials
         let shared = NodeShared(configuration: configuration, layout: layout, arguments: arguments, logger: logger)
+        try shared.tls.load()
+        let renewal = Task { await shared.tls.watch() }
+        defer { renewal.cancel() }
         let loops = group.makeIterator().enumerated().map { NodeLoop(eventLoop: $1, index: $0, shared: shared) }
         let (looks, reasonsToLook) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         for loop in loops {
             await loop.observeTurns(with: observer)
             await loop.start(siblings: loops) {
-                ClusterGateway(layout: layout, eventLoop: $0.eventLoop) { reasonsToLook.yield() }
+                ClusterGateway(layout: layout, credentials: credentials, eventLoop: $0.eventLoop) {
+                    reasonsToLook.yield()
+                }
             }
         }
         let listener = try await endpoint.listen(for: "client", key: "--listen") {
             try await ClientListener(
                 loops: loops, connectionsMax: configuration.connectionsMax, connectionCount: shared.connectionCount,
-                logger: logger
+                logger: logger, door: TLSDoor(.client, shared)
             ).start(on: $0, group: group)
         }
         logger.info("router is up", metadata: ["client": "\(endpoint)", "nodes": "\(layout.nodes.count)"])
@@ -79,7 +96,9 @@ public final class RouterNode: Service {
 
     /// Asks whether nodes have come or gone.
     private func look(shared: NodeShared, loops: [NodeLoop], on eventLoop: any EventLoop) async {
-        guard let layout = await ClusterDiscovery.layout(newerThan: shared.layout, on: eventLoop),
+        guard
+            let layout = await ClusterDiscovery.layout(
+                newerThan: shared.layout, credentials: address.credentials, on: eventLoop),
             shared.adopt(layout)
         else { return }
         for loop in loops { await loop.adopt(layout) }

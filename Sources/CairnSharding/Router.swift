@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 import CairnQuery
 
@@ -78,8 +79,16 @@ public final class Router {
     public func noteUse(ofSession id: Binary) { cursors.noteUse(of: id, now: clock.nanoseconds) }
 
     /// Closes the cursors of sessions that have ended, or with nil those of all sessions.
-    public func closeCursors(ofSessions ids: [Binary]?) {
-        for cursor in cursors.remove(ofSessions: ids) { closeAtGroups(cursor) }
+    public func closeCursors(ofSessions ids: [Binary]?) { closeCursors(ofSessions: ids) { _ in true } }
+
+    /// The same for the cursors of some users only.
+    package func closeCursors(ofSessions ids: [Binary]?, where isMeant: (Account?) -> Bool) {
+        for cursor in cursors.remove(ofSessions: ids, where: isMeant) { closeAtGroups(cursor) }
+    }
+
+    /// Closes the cursors that were opened with an account that does not hold any more.
+    package func closeCursors(where isVoid: (Account) -> Bool) {
+        for cursor in cursors.remove(where: isVoid) { closeAtGroups(cursor) }
     }
 
     /// The cursors that wait for their clients, in the shape of `$currentOp` with `idleCursors`.
@@ -118,7 +127,7 @@ public final class Router {
     private func owned(_ reply: Document, by command: ClientCommand) -> Document {
         if cursors.hasUnclaimed {
             cursors.claim(
-                reply, of: command.body, now: clock.nanoseconds, wallMilliseconds: clock.wallMilliseconds)
+                reply, of: command, now: clock.nanoseconds, wallMilliseconds: clock.wallMilliseconds)
         }
         return reply
     }
@@ -128,7 +137,8 @@ public final class Router {
     ) throws(QueryError) -> CommandContext {
         let deadline = if let given = command.deadline { given } else { try deadline(of: command, specification) }
         let isLimited = command.body["maxTimeMS"]?.isTruthy == true
-        return CommandContext(deadline: deadline, limit: isLimited ? deadline : nil, session: command.session)
+        return CommandContext(
+            deadline: deadline, limit: isLimited ? deadline : nil, session: command.session, account: command.account)
     }
 
     /// When to give up a command that is about to begin.

@@ -8,7 +8,8 @@
 /// - Invariant: at most one incomplete message is held, of at most `messageBytesMax` bytes.
 /// - Complexity: each byte is copied once on its way in, and once more if its message came in pieces.
 public struct FrameDecoder: Sendable {
-    private let messageBytesMax: Int
+    /// It may change between two messages.
+    package var messageBytesMax: Int
     /// Bytes that came and were not handed out yet.
     private var buffer: [UInt8] = []
     /// Where in `buffer` the next message starts.

@@ -28,7 +28,8 @@ import Foundation
         _ workload: WorkloadName, _ assignment: Assignment, until end: EndOfInput
     ) async throws {
         // Kept from the first fault to the last: it has to find its way by itself.
-        let shared = try await CairnClient.connect(to: try assignment.addresses().joined(separator: ","))
+        let shared = try await CairnClient.connect(
+            to: Assignment.address(of: try assignment.addresses().joined(separator: ","), as: "rig"))
         try await withThrowingTaskGroup(of: Void.self) { group in
             for number in 0..<workload.clientCount {
                 group.addTask {
@@ -61,6 +62,12 @@ struct Assignment: Decodable, Sendable {
     func addresses() throws -> [String] {
         let file = URL(fileURLWithPath: folder).appendingPathComponent("addresses")
         return try JSONDecoder().decode([String].self, from: Data(contentsOf: file))
+    }
+
+    /// The connection string for these hosts. A closed cluster's has the user; see `scripts/lib/faults/closing.py`.
+    static func address(of hosts: String, as user: String) -> String {
+        (ProcessInfo.processInfo.environment["CAIRN_FAULT_ADDRESS"] ?? "mongodb://HOSTS/")
+            .replacing("USER", with: user, maxReplacements: 1).replacing("HOSTS", with: hosts, maxReplacements: 1)
     }
 }
 

@@ -90,7 +90,8 @@ final class WorkloadClient {
         if let ready = shared ?? own { return ready }
         let addresses: [String]
         do { addresses = try assignment.addresses() } catch { throw ClientError(.coding, "no addresses: \(error)") }
-        let client = try await CairnClient.connect(to: "mongodb://\(addresses[place % addresses.count])/")
+        let client = try await CairnClient.connect(
+            to: Assignment.address(of: addresses[place % addresses.count], as: "router"))
         own = client
         return client
     }

@@ -17,7 +17,7 @@ struct BenchTarget {
     static func connect(
         to address: String, viaRouter: Bool, connections: Int, isInOneGroup: Bool
     ) async throws -> BenchTarget {
-        let control = try await CairnClient.connect(to: address)
+        let control = try await CairnClient.connect(through: .given(address))
         if !viaRouter {
             var clients: [BenchConnection] = []
             for _ in 0..<connections {
@@ -30,7 +30,10 @@ struct BenchTarget {
         for index in 0..<connections {
             let node = try ConnectionString(nodes[index % nodes.count]).hosts[0]
             clients.append(
-                .driver(try await WireConnection.connect(host: node.host, port: node.port, on: control.eventLoop)))
+                .driver(
+                    try await WireConnection.open(
+                        host: node.host, port: node.port, as: ConnectionString.given(address).credentials,
+                        on: control.eventLoop)))
         }
         return BenchTarget(clients: clients, control: control, isInOneGroup: isInOneGroup)
     }

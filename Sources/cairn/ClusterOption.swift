@@ -8,49 +8,66 @@ import NIOPosix
 
 /// Which cluster a command is about.
 struct ClusterOption: ParsableArguments {
-    @Argument(help: ArgumentHelp("Any node of the cluster.", valueName: "address"))
+    @Argument(
+        help: ArgumentHelp(
+            "Any node of the cluster: HOST:PORT, or mongodb://USER@HOST:PORT/ to log in.", valueName: "address"))
     var address = "127.0.0.1:27017"
 
+    /// The address for messages.
+    var shown: String { ConnectionString.redacted(address) }
+
     /// The answer of the first node of the address that gives one.
-    func ask(_ command: Document) async throws -> Document {
+    func ask(_ command: Document, in database: String = "admin") async throws -> Document {
         // The command may take its time. Whether a node is there at all is known sooner.
-        _ = try await layout()
-        let group = MultiThreadedEventLoopGroup.singleton
-        var full = DocumentBuilder()
-        full.append(elementsOf: command)
-        full.append("$db", "admin")
+        _ = try await probe()
         let reply: Document
         do throws(ClientError) {
-            reply = try await ClusterDiscovery.ask(try ConnectionString(address), full.finish(), on: group.next())
+            reply = try await ClusterDiscovery.ask(
+                try .given(address), command.appending("$db", .text(database)),
+                on: MultiThreadedEventLoopGroup.singleton.next())
         } catch {
             throw NodeCommandFailure("\(error)")
         }
-        guard reply["ok"]?.isTruthy == true else {
-            throw NodeCommandFailure(reply["errmsg"]?.stringValue ?? "the node refused: \(reply)")
-        }
+        guard reply["ok"]?.isTruthy == true else { throw try failure(reply) }
         return reply
     }
 
     func layout() async throws -> ClusterLayout {
-        let advice = "name the client address of a running node, the one that drivers connect to"
+        let reply = try await probe()
+        guard let layout = ClusterLayout(document: reply) else { throw try failure(reply) }
+        return layout
+    }
+
+    /// The layout, or a node's word that it requires a user.
+    private func probe() async throws -> Document {
+        let advice =
+            "name the client address of a running node, the one that drivers connect to; if it requires TLS, add ?tlsCAFile=FILE"
         let reply: Document
         do throws(ClientError) {
             reply = try await ClusterDiscovery.ask(
-                try ConnectionString(address), ["cairnLayout": 1, "$db": "admin"],
+                try .given(address), ["cairnLayout": 1, "$db": "admin"],
                 on: MultiThreadedEventLoopGroup.singleton.next(), timeout: .milliseconds(1_500))
         } catch {
-            throw NodeCommandFailure("\(error); \(advice)")
+            throw NodeCommandFailure(error.code == .unreachable ? "\(error); \(advice)" : "\(error)")
         }
-        guard let layout = ClusterLayout(document: reply) else {
-            throw NodeCommandFailure("what answered at \(address) is no Cairn node; \(advice)")
+        guard ClusterLayout(document: reply) != nil || reply["codeName"] == "Unauthorized" else {
+            throw NodeCommandFailure("what answered at \(shown) is no Cairn node; \(advice)")
         }
-        return layout
+        return reply
+    }
+
+    private func failure(_ reply: Document) throws -> NodeCommandFailure {
+        guard try reply["codeName"] != "Unauthorized" || ConnectionString.given(address).credentials?.logsIn == true
+        else {
+            return NodeCommandFailure("the cluster requires a user: write mongodb://USER@HOST:PORT/")
+        }
+        return NodeCommandFailure(reply["errmsg"]?.stringValue ?? "the node refused: \(reply)")
     }
 
     func status() async throws -> ClusterStatus {
         _ = try await layout()
         return try await ClusterStatus.fetch(
-            from: try ConnectionString(address), on: MultiThreadedEventLoopGroup.singleton.next())
+            from: try .given(address), on: MultiThreadedEventLoopGroup.singleton.next())
     }
 
     /// Shows how many replicas the node still holds until there are none.

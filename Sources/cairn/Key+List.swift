@@ -32,9 +32,9 @@ extension Key {
                 }
             } else {
                 let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
-                let layout = try await ClusterDiscovery.layout(from: try ConnectionString(address), on: group.next())
+                let layout = try await ClusterDiscovery.layout(from: try .given(address), on: group.next())
                 for node in layout.nodes {
-                    let keys = await NodeKeys.fetch(from: node.clientAddress, on: group)
+                    let keys = await NodeKeys.fetch(from: node.clientAddress, like: address, on: group)
                     for row in keys.rows { table.add(["\(node.id.rawValue)"] + row) }
                     if keys.problem != nil { isWhole = false }
                 }
@@ -72,11 +72,15 @@ struct NodeKeys {
     /// Why there is no answer, or why the last rewriting failed.
     var problem: String?
 
-    static func fetch(from address: String, on group: MultiThreadedEventLoopGroup) async -> NodeKeys {
+    /// - Parameter entrance: the address on the command line, whose user logs in.
+    static func fetch(from address: String, like entrance: String, on group: MultiThreadedEventLoopGroup) async
+        -> NodeKeys
+    {
         do throws(ClientError) {
             return NodeKeys(
                 try await ClusterDiscovery.ask(
-                    try ConnectionString(address), ["cairnDataKeys": 1, "$db": "admin"], on: group.next()))
+                    try ConnectionString(node: address, as: ConnectionString.given(entrance).credentials),
+                    ["cairnDataKeys": 1, "$db": "admin"], on: group.next()))
         } catch {
             var keys = NodeKeys()
             keys.problem = "\(error)"

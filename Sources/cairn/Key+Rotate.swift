@@ -28,7 +28,7 @@ extension Key {
 
         func run() async throws {
             let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
-            let layout = try await ClusterDiscovery.layout(from: try ConnectionString(address), on: group.next())
+            let layout = try await ClusterDiscovery.layout(from: try .given(address), on: group.next())
             var table = Table(["node", "client", "data key", "outcome"], numbers: [0])
             var isWhole = true
             for node in layout.nodes {
@@ -36,7 +36,7 @@ extension Key {
                 var outcome = rewrite ? "rotated and rewritten" : "rotated"
                 do throws(ClientError) {
                     let reply = try await ClusterDiscovery.ask(
-                        try ConnectionString(node.clientAddress),
+                        try ConnectionString(node: node.clientAddress, as: ConnectionString.given(address).credentials),
                         ["cairnRotateKey": 1, "rewrite": .bool(rewrite), "$db": "admin"], on: group.next())
                     if let name = reply["keyId"]?.stringValue {
                         id = name
@@ -67,7 +67,7 @@ extension Key {
         ) async -> String? {
             var last: Int64 = -1
             while true {
-                let keys = await NodeKeys.fetch(from: address, on: group)
+                let keys = await NodeKeys.fetch(from: address, like: self.address, on: group)
                 if let problem = keys.problem { return "rotated, not rewritten: \(problem)" }
                 guard keys.isRewriting else {
                     return keys.oldFiles == 0

@@ -34,7 +34,7 @@ struct Leader: AsyncParsableCommand {
             let eventLoop = MultiThreadedEventLoopGroup.singleton.next()
             var leader: UInt64?
             while true {
-                let status = try? await ClusterStatus.fetch(from: ConnectionString(cluster.address), on: eventLoop)
+                let status = try? await ClusterStatus.fetch(from: .given(cluster.address), on: eventLoop)
                 if let status { leader = status.groups.first { Int($0.id) == group }?.leader }
                 if leader.map({ Int($0) == node }) ?? false { break }
                 guard ContinuousClock.now < deadline else {

@@ -92,7 +92,7 @@ struct NodeCommand: AsyncParsableCommand {
             let id = welcome.node.rawValue
             if reply["hasRun"]?.asBool == true, owner == nil {
                 throw NodeCommandFailure(
-                    "that address is node \(id)'s; if it has lost its disk: cairn node rejoin \(id) --data \(data) \(cluster.address)"
+                    "that address is node \(id)'s; if it has lost its disk: cairn node rejoin \(id) --data \(data) \(cluster.shown)"
                 )
             }
             do { try welcome.prepare(data) } catch {
@@ -152,7 +152,7 @@ struct NodeCommand: AsyncParsableCommand {
         func run() async throws {
             _ = try await cluster.ask(["cairnDrainNode": 1, "node": .int64(Int64(node))])
             try await cluster.waitUntilEmpty(node, patience)
-            print("node \(node) is empty; forget it: cairn node remove \(node) \(cluster.address)")
+            print("node \(node) is empty; forget it: cairn node remove \(node) \(cluster.shown)")
         }
     }
 
@@ -196,7 +196,7 @@ struct NodeCommand: AsyncParsableCommand {
                 "cairnReplaceNode": 1, "node": .int64(Int64(node)), "with": .int64(Int64(new)),
             ])
             try await cluster.waitUntilEmpty(node, patience)
-            print("node \(node) is empty; forget it: cairn node remove \(node) \(cluster.address)")
+            print("node \(node) is empty; forget it: cairn node remove \(node) \(cluster.shown)")
         }
     }
 }

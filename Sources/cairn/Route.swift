@@ -17,6 +17,14 @@ struct Route: AsyncParsableCommand {
     @Option(help: ArgumentHelp("Where clients connect.", valueName: "host:port"))
     var listen = "127.0.0.1:27016"
 
+    @Option(
+        help: ArgumentHelp(
+            "A node's certificate and key for this machine; clients then have to use TLS.", valueName: "file"))
+    var certificate: String?
+
+    @Option(help: ArgumentHelp("The authority that goes with --certificate.", valueName: "file"))
+    var authority: String?
+
     @Option(help: ArgumentHelp("The least severe level to log.", valueName: "level"))
     var logLevel = "info"
 
@@ -24,10 +32,14 @@ struct Route: AsyncParsableCommand {
         guard let endpoint = SocketEndpoint(parsing: listen) else {
             throw ValidationError("--listen: '\(listen)' is not HOST:PORT")
         }
+        guard (certificate == nil) == (authority == nil) else {
+            throw ValidationError("--certificate and --authority go together")
+        }
         let logger = try Serve.logger(level: logLevel)
         let router = RouterNode(
-            cluster: try ConnectionString(cluster), listening: endpoint, arguments: CommandLine.arguments,
-            logger: logger)
+            cluster: try .given(cluster), listening: endpoint,
+            arguments: CommandLine.arguments.map(ConnectionString.redacted),
+            logger: logger, certificate: certificate, authority: authority)
         do { try await Serve.run(router, logger: logger) } catch {
             logger.critical("the router ended", metadata: ["reason": "\(error)"])
             throw ExitCode(1)

@@ -25,7 +25,7 @@ struct Status: AsyncParsableCommand {
         while true {
             let fetched: Result<ClusterStatus, ClientError>
             do throws(ClientError) {
-                fetched = .success(try await ClusterStatus.fetch(from: try ConnectionString(address), on: group.next()))
+                fetched = .success(try await ClusterStatus.fetch(from: try .given(address), on: group.next()))
             } catch {
                 fetched = .failure(error)
             }
@@ -37,7 +37,14 @@ struct Status: AsyncParsableCommand {
                 let isSettled = leaderless == 0 && behind.isEmpty
                 if isSettled || isLate {
                     print(status.text)
-                    if let warning = status.warningOfFewCopies(address: address) { print("\n\(warning)") }
+                    if let warning = status.warningOfFewCopies(address: ConnectionString.redacted(address)) {
+                        print("\n\(warning)")
+                    }
+                    for node in status.nodes {
+                        for warning in node.reply?["warnings"]?.asArray ?? [] {
+                            print("warning: node \(node.id): \(warning.stringValue ?? "")")
+                        }
+                    }
                     throw ExitCode(isSettled && (wait > 0 || status.silentNodes.isEmpty) ? 0 : 1)
                 }
                 let line =
@@ -48,7 +55,8 @@ struct Status: AsyncParsableCommand {
                 lastLine = line
                 earlier = leaderless == 0 ? status : nil
             case .failure(let error):
-                if isLate {
+                // To wait mends no password.
+                if isLate || error.code == .server {
                     print("cairn status: \(error)")
                     throw ExitCode(1)
                 }

@@ -22,6 +22,7 @@ CLIENT_MODULES = {
     "CairnIdentifiers",
     "CairnProtocol",
     "CairnQuery",
+    "CairnSecurity",
     "CairnSharding",
     "CairnWire",
 }

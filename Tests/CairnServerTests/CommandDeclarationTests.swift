@@ -111,9 +111,9 @@ import Testing
                     if case .failure(.error(let error)) = try GroupAnswer(decoding: bytes.data) {
                         error.code == .unauthorized
                     } else { false }
-                #expect(isRefused == (operation.access == .nodes), "\(operation)")
+                #expect(isRefused == operation.isForNodes, "\(operation)")
             }
         }
-        #expect(GroupOperation.expireDocuments.access == .nodes)
+        #expect(GroupOperation.expireDocuments.isForNodes)
     }
 }

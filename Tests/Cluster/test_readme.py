@@ -36,7 +36,7 @@ PAGES = {
 # These pages have to put `cairn` on the PATH themselves. The others assume that GettingStarted has.
 FIRST_PAGES = {"README", "GettingStarted"}
 # These pages start their own nodes. The others find the cluster of GettingStarted.
-WITHOUT_CLUSTER = FIRST_PAGES | {"Configuration", "Security"}
+WITHOUT_CLUSTER = FIRST_PAGES | {"Configuration", "Security", "Users", "TLS", "Audit"}
 # Settings of the person who runs the tests are not those of a page's reader.
 ENVIRONMENT = {
     name: value for name, value in os.environ.items() if not name.startswith("CAIRN_")
@@ -239,7 +239,9 @@ def assert_stays_on_own_ports(block):
 def commands_in(code):
     """The words of each call of `cairn` or a script, without those that a script passes on after `--`."""
     calls = re.findall(
-        r"(?:^|[ (])((?:cairn|scripts/\w+)(?: [^\n#&|;>)]*|$))", code, re.MULTILINE
+        r"(?:^|[ (])((?:cairn|scripts/\w+)(?: [^\n#&|;>)]*|$))",
+        code.replace("\\\n", ""),
+        re.MULTILINE,
     )
     return [call.split(" -- ")[0].split() for call in calls]
 
@@ -465,7 +467,7 @@ def test_configuration_has_the_defaults_of_the_code():
         ):
             assert number(key.default) == int(found[1]) << int(found[2] or 0), name
         else:
-            assert key.default == written.strip('"'), name
+            assert key.default == re.sub(r"^\w+Mode\.", "", written.strip('"')), name
 
 
 @pytest.mark.parametrize(

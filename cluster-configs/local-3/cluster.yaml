@@ -74,6 +74,26 @@ storage:
   # Seconds between two passes over the indexes with expireAfterSeconds, which delete what is past.
   ttl-sleep-seconds: 60
 
+# Without these, whoever reaches a port owns the data. Sources/cairn/Cairn.docc/Security.md closes a cluster.
+# security:
+#   users: require
+#   iterations: 15000
+#   tls: require
+#   certificate: /etc/cairn/node.pem
+#   private-key: /etc/cairn/node.key
+#   authority: /etc/cairn/ca.pem
+#   revoked: /etc/cairn/revoked.pem
+#   # A mode for the peer port alone, and a secret by which nodes know each other without certificates.
+#   peers: require
+#   key-file: /etc/cairn/peers.key
+
+# Lines of JSON about logins, refusals and changes. Each list keeps only the events that it names.
+# audit:
+#   path: /var/log/cairn/audit.json
+#   kinds: [login, refusal, user]
+#   users: [ada@admin]
+#   namespaces: [shop, stock.prices]
+
 # Data at rest is encrypted where a master key is given: 64 hexadecimal digits that `cairn key generate` prints, in a
 # file, from a command, or in the environment as CAIRN_ENCRYPTION_KEY. In a folder that was in the clear before, what is
 # written from then on is encrypted; older files stay as they are until compactions replace them.
@@ -87,3 +107,5 @@ log:
   level: info
   # Milliseconds for which an event loop may be held before the log names what held it (10 to 60,000).
   # long-turn-ms: 100
+  # Whether slow operations are logged and profiled without their values.
+  # redact: false

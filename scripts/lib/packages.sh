@@ -5,14 +5,14 @@
 install_packages() {
     local wanted=(libpcre2-dev libsnappy-dev libssl-dev zlib1g-dev) missing=() package
     case $1 in
-    test) wanted+=(python3 python3-venv faketime gcc) ;;
+    test) wanted+=(python3 python3-venv faketime gcc iproute2 openssl) ;;
     suites) wanted+=(iproute2) ;;
     demo | bench-failover) wanted+=(python3 python3-venv) ;;
     compare) wanted+=(python3 etcd-server nghttp2-client postgresql) ;;
     bench-replication) wanted+=(python3 etcd-server nghttp2-client) ;;
     bench-documents) wanted+=(python3 python3-venv postgresql) ;;
     bench-storage) wanted+=(python3 rocksdb-tools) ;;
-    bench-groups | bench-growth | bench-background) wanted+=(python3 python3-venv) ;;
+    bench-groups | bench-growth | bench-background | bench-security) wanted+=(python3 python3-venv) ;;
     faults)
         wanted+=(python3 python3-venv)
         # For the faults that only root can have.

@@ -74,10 +74,17 @@ public actor WireConnection {
         host: String, port: Int, on eventLoop: any EventLoop, timeout: TimeAmount = .seconds(2),
         endsWhenSilent: Bool = false
     ) async throws(ConnectionError) -> WireConnection {
+        try await connect(
+            host: host, port: port, on: eventLoop, by: Connector(timeout: timeout), endsWhenSilent: endsWhenSilent)
+    }
+
+    static func connect(
+        host: String, port: Int, on eventLoop: any EventLoop, by connector: Connector, endsWhenSilent: Bool
+    ) async throws(ConnectionError) -> WireConnection {
         let address = ConnectionString.address(host: host, port: port)
         let connection = WireConnection(eventLoop: eventLoop, address: address, endsWhenSilent: endsWhenSilent)
         do {
-            let channel = try await Connector(timeout: timeout).connect(host: host, port: port, on: eventLoop) {
+            let channel = try await connector.connect(host: host, port: port, on: eventLoop) {
                 try $0.pipeline.syncOperations.addHandler(
                     WireChannelHandler(
                         onBytes: { buffer in connection.assumeIsolated { $0.received(buffer) } },
@@ -96,6 +103,7 @@ public actor WireConnection {
             failure.connectionErrors.first.map { reason(for: $0.error) } ?? "the name does not resolve"
         case let failure as IOError where failure.errnoCode == ECONNREFUSED: "nothing listens there"
         case ChannelError.connectTimeout: "the machine does not answer"
+        case let failure as Handshake.Failure: "TLS: \(failure)"
         default: "\(error)"
         }
     }

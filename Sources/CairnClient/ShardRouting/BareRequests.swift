@@ -70,8 +70,8 @@ extension CairnClient {
         for node in layout.nodes {
             guard let address = try ConnectionString(node.clientAddress).hosts.first else { continue }
             // One that is down is no leader.
-            connections[node.id] = try? await WireConnection.connect(
-                host: address.host, port: address.port, on: eventLoop)
+            connections[node.id] = try? await WireConnection.open(
+                host: address.host, port: address.port, as: core.credentials, on: eventLoop)
         }
         return BareRequests(home: home, connections: connections, on: eventLoop)
     }

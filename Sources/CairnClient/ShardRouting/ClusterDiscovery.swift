@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnSharding
 import NIOCore
@@ -13,19 +14,37 @@ public enum ClusterDiscovery {
     public static func layout(from address: ConnectionString, on eventLoop: any EventLoop) async throws(ClientError)
         -> ClusterLayout
     {
+        try await entrance(address, on: eventLoop).layout
+    }
+
+    /// The same, and whether the address's user may send requests straight to the groups.
+    package static func entrance(
+        _ address: ConnectionString, on eventLoop: any EventLoop
+    ) async throws(ClientError) -> (layout: ClusterLayout, mayRoute: Bool) {
         let reply = try await ask(address, ["cairnLayout": 1, "$db": "admin"], on: eventLoop, timeout: layoutWithin)
+        guard reply["code"] != .int32(ErrorCode.unauthorized.rawValue) else {
+            throw ClientError(
+                .server, "the cluster requires a user: write mongodb://USER@HOST:PORT/",
+                serverCode: ErrorCode.unauthorized.rawValue, reply: reply)
+        }
         guard let layout = ClusterLayout(document: reply) else {
             throw ClientError(.malformedAnswer, "what answered is no Cairn node", reply: reply)
         }
-        return layout
+        return (layout, reply["mayRoute"]?.isTruthy ?? true)
     }
 
     /// The layout that the first node to answer has, if it is newer than what is known.
     public static func layout(
         newerThan known: ClusterLayout, on eventLoop: any EventLoop
     ) async -> ClusterLayout? {
+        await layout(newerThan: known, credentials: nil, on: eventLoop)
+    }
+
+    package static func layout(
+        newerThan known: ClusterLayout, credentials: Credentials?, on eventLoop: any EventLoop
+    ) async -> ClusterLayout? {
         for node in known.nodes {
-            guard let address = try? ConnectionString(node.clientAddress),
+            guard let address = try? ConnectionString(node: node.clientAddress, as: credentials),
                 let found = try? await layout(from: address, on: eventLoop)
             else { continue }
             return found.version > known.version ? found : nil
@@ -35,14 +54,15 @@ public enum ClusterDiscovery {
 
     /// The first of these hosts that answers a ping.
     static func firstAlive(
-        of addresses: [String], on eventLoop: any EventLoop
+        of addresses: [String], as credentials: Credentials? = nil, on eventLoop: any EventLoop
     ) async throws(ClientError) -> ConnectionString {
         var failure = ClientError(.unreachable, "no node is known")
         for address in addresses {
             do throws(ClientError) {
-                let host = try ConnectionString(address)
+                // A sign of life needs no login.
+                let host = try ConnectionString(node: address, as: Credentials(tls: credentials?.tls))
                 _ = try await ask(host, ["ping": 1, "$db": "admin"], on: eventLoop, timeout: layoutWithin)
-                return host
+                return try ConnectionString(node: address, as: credentials)
             } catch {
                 failure = error
             }
@@ -59,18 +79,21 @@ public enum ClusterDiscovery {
     ) async throws(ClientError) -> Document {
         var reasons: [String] = []
         for (host, port) in address.hosts {
+            let connection: WireConnection
+            do throws(ClientError) {
+                connection = try await WireConnection.open(
+                    host: host, port: port, as: address.credentials, on: eventLoop,
+                    timeout: min(timeout ?? layoutWithin, layoutWithin))
+            } catch  where error.code == .unreachable {
+                reasons.append(error.message)
+                continue
+            }
             do throws(ConnectionError) {
-                let connection = try await WireConnection.connect(
-                    host: host, port: port, on: eventLoop, timeout: min(timeout ?? layoutWithin, layoutWithin))
-                let answer: Result<Document, ConnectionError>
-                do throws(ConnectionError) {
-                    answer = .success(try await connection.call(command, timeout: timeout))
-                } catch {
-                    answer = .failure(error)
-                }
+                let reply = try await connection.call(command, timeout: timeout)
                 await connection.close()
-                return try answer.get()
+                return reply
             } catch {
+                await connection.close()
                 reasons.append("\(error)")
             }
         }

@@ -14,6 +14,7 @@ public final class ClusterGateway: GroupGateway {
     }
 
     private let eventLoop: any EventLoop
+    private let credentials: Credentials?
     private var endpoints: [NodeID: (host: String, port: Int)] = [:]
     private var links: [NodeID: Link] = [:]
     private var isClosed = false
@@ -23,7 +24,14 @@ public final class ClusterGateway: GroupGateway {
     ///   - eventLoop: where this is used and its connections live.
     ///   - onUnknownNode: called when a request is to go to a node that the layout does not have: there is a newer one,
     ///     and whoever owns the gateway should look for it now. The request fails, and may be repeated.
-    public init(layout: ClusterLayout, eventLoop: any EventLoop, onUnknownNode: @escaping () -> Void = {}) {
+    public convenience init(layout: ClusterLayout, eventLoop: any EventLoop, onUnknownNode: @escaping () -> Void = {}) {
+        self.init(layout: layout, credentials: nil, eventLoop: eventLoop, onUnknownNode: onUnknownNode)
+    }
+
+    package init(
+        layout: ClusterLayout, credentials: Credentials?, eventLoop: any EventLoop, onUnknownNode: @escaping () -> Void
+    ) {
+        self.credentials = credentials
         self.eventLoop = eventLoop
         self.onUnknownNode = onUnknownNode
         adopt(layout)
@@ -93,6 +101,9 @@ public final class ClusterGateway: GroupGateway {
         case .failure(let error): return .failure(.unavailable("\(error)"))
         case .success(let reply):
             guard case .binary(let payload)? = reply["answer"] else {
+                if reply["code"] == .int32(ErrorCode.unauthorized.rawValue) {
+                    return .failure(.error(QueryError(.unauthorized, reply["errmsg"]?.stringValue ?? "not authorized")))
+                }
                 return .failure(.unavailable("the node refused: \(reply["errmsg"].map { "\($0)" } ?? "no answer")"))
             }
             do throws(ProtocolError) {
@@ -128,10 +139,10 @@ public final class ClusterGateway: GroupGateway {
         }
         links[node] = .connecting([body])
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
-        let eventLoop = eventLoop
+        let (eventLoop, credentials) = (eventLoop, credentials)
         Task {
-            let connection = try? await WireConnection.connect(
-                host: endpoint.host, port: endpoint.port, on: eventLoop, endsWhenSilent: true)
+            let connection = try? await WireConnection.open(
+                host: endpoint.host, port: endpoint.port, as: credentials, on: eventLoop, endsWhenSilent: true)
             eventLoop.execute { bound.value.connected(node, connection) }
         }
     }

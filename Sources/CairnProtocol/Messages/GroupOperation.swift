@@ -111,3 +111,13 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
         }
     }
 }
+
+extension GroupOperation {
+    /// Whether only the cluster's own nodes may ask it, over the peer port. The others are for routers too.
+    package var isForNodes: Bool {
+        switch self {
+        case .expireSessions, .expireDocuments, .closeVersion, .releaseIfEmpty: true
+        default: false
+        }
+    }
+}

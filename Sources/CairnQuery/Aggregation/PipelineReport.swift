@@ -14,9 +14,9 @@ public enum PipelineReport: Sendable, Hashable {
     /// `$planCacheStats`: one document for each shape of queries whose plan is remembered, and each place that does.
     case planCacheStatistics
     /// `$currentOp`: one document for each operation.
-    case currentOperations(idleConnections: Bool, idleCursors: Bool)
+    case currentOperations(idleConnections: Bool, idleCursors: Bool, ofAllUsers: Bool)
     /// `$listLocalSessions` and, with `isLocal` false, `$listSessions`: one document for each session.
-    case sessions(isLocal: Bool)
+    case sessions(isLocal: Bool, ofAllUsers: Bool)
 
     /// Whether it is about the collection in whose pipeline it stands. The others are about the server.
     public var isAboutCollection: Bool {
@@ -32,7 +32,7 @@ public enum PipelineReport: Sendable, Hashable {
         case .indexStatistics: "$indexStats"
         case .planCacheStatistics: "$planCacheStats"
         case .currentOperations: "$currentOp"
-        case .sessions(let isLocal): isLocal ? "$listLocalSessions" : "$listSessions"
+        case .sessions(let isLocal, _): isLocal ? "$listLocalSessions" : "$listSessions"
         }
     }
 }
@@ -111,7 +111,7 @@ extension StageParser {
         }
         return .currentOperations(
             idleConnections: options["idleConnections"]?.asBool ?? false,
-            idleCursors: options["idleCursors"]?.asBool ?? false)
+            idleCursors: options["idleCursors"]?.asBool ?? false, ofAllUsers: options["allUsers"]?.asBool ?? false)
     }
 
     func sessions(_ value: Value, _ name: String) throws(QueryError) -> PipelineReport {
@@ -128,11 +128,10 @@ extension StageParser {
                         "BSON field '\(name).allUsers' is the wrong type '\(option.type.alias)', expected type 'bool'")
                 }
             case "users":
-                // There are no users, so no session is theirs; to list all instead would be wrong.
-                throw QueryError(.notImplemented, "'users' of \(name) is not supported: there are no users")
+                throw QueryError(.notImplemented, "'users' of \(name) is not supported: use allUsers and $match")
             case let option: throw QueryError(.unknownField, "BSON field '\(name).\(option)' is an unknown field.")
             }
         }
-        return .sessions(isLocal: name == "$listLocalSessions")
+        return .sessions(isLocal: name == "$listLocalSessions", ofAllUsers: options["allUsers"]?.asBool ?? false)
     }
 }

@@ -30,7 +30,7 @@ struct VariableScope: Sendable {
         case "REMOVE": return .constant(nil)
         case "NOW": return .constant(.date(milliseconds: context.nowMilliseconds))
         case "CLUSTER_TIME": return .constant(.timestamp(context.timestamp))
-        case "USER_ROLES": return .constant(.array(BSONArray()))
+        case "USER_ROLES": return .constant(context.variables.last { $0.name == name }?.value ?? .array(BSONArray()))
         default:
             // A stage binds undefined where what it took the value from is missing.
             return context.variables.last { $0.name == name }.map { variable in

@@ -1,3 +1,4 @@
+import HummingbirdCore
 import CairnRaft
 import CairnReplication
 import Hummingbird
@@ -12,10 +13,12 @@ struct AdminEndpoint: Sendable {
     struct Context: RequestContext, RemoteAddressRequestContext {
         var coreContext: CoreRequestContextStorage
         let remoteAddress: SocketAddress?
+        let channel: any Channel
 
         init(source: ApplicationRequestContextSource) {
             coreContext = .init(source: source)
             remoteAddress = source.channel.remoteAddress
+            channel = source.channel
         }
     }
 
@@ -28,20 +31,26 @@ struct AdminEndpoint: Sendable {
                 status: reason == nil ? .ok : .serviceUnavailable, headers: [.contentType: "text/plain"],
                 body: .init(byteBuffer: ByteBuffer(string: "\(reason ?? "ready")\n")))
         }
-        router.get("/metrics") { _, _ in
-            Response(
+        router.get("/metrics") { _, context in
+            try requireKnown(context)
+            return Response(
                 status: .ok, headers: [.contentType: "text/plain; version=0.0.4"],
                 body: .init(byteBuffer: ByteBuffer(string: await MetricsPage.text(of: node))))
         }
-        router.get("/") { _, _ in
-            Response(
+        router.get("/") { _, context in
+            try requireKnown(context)
+            return Response(
                 status: .ok, headers: [.contentType: "text/html; charset=utf-8"],
                 body: .init(byteBuffer: ByteBuffer(string: await StatusPage.html(of: node))))
         }
         if node.shared.configuration.testCommandsEnabled { addTestCommands(to: router) }
         let address = node.shared.configuration.address.http
+        let door = TLSDoor(.http, node.shared)
+        let server = HTTPServerBuilder { responder in
+            HTTP1Channel(responder: responder).behind(door)
+        }
         return Application(
-            router: router,
+            router: router, server: server,
             configuration: .init(address: .hostname(address.host, port: address.port), serverName: "cairn"),
             onServerRunning: { _ in whenListening() }, logger: quiet(node.shared.logger))
     }
@@ -61,6 +70,15 @@ struct AdminEndpoint: Sendable {
             node.barrier.set(.init())
             return .ok
         }
+    }
+
+    /// A node that requires users shows itself to its own machine, and to who has a certificate of its authority.
+    private func requireKnown(_ context: Context) throws {
+        guard node.shared.users.mode == .require, !context.channel.isLocal,
+            node.shared.tls.certificate(of: context.channel) == nil
+        else { return }
+        throw HTTPError(
+            .forbidden, message: "ask from the node's machine, or with a certificate of 'cairn cert client'")
     }
 
     private func requireLoopback(_ context: Context) throws {

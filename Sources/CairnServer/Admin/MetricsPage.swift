@@ -23,6 +23,12 @@ enum MetricsPage {
                 let (cumulative, seconds) = loop.turns.reading
                 return ("loop=\"\(loop.index)\"", cumulative, seconds)
             })
+        page.add(
+            "cairn_audit_lost_events_total", .counter, "Events that the audit log could not take.",
+            shared.audit?.lostCount.load(ordering: .relaxed) ?? 0)
+        page.add(
+            "cairn_certificate_end_seconds", .gauge, "When the node's certificate ends, since 1970; 0 without one.",
+            Int(shared.tls.material?.ends?.timeIntervalSince1970 ?? 0))
         if let space = await node.space() {
             page.add(
                 "cairn_disk_free_bytes", .gauge, "Bytes free on the disk of the data folder.",

@@ -36,6 +36,7 @@ enum StatusPage {
             <h1>Cairn, node \(configuration.node.rawValue) of \(configuration.nodes.count)</h1>
             <p>Cluster <b>\(configuration.clusterName)</b> · clients at <code>\(configuration.address.client)</code> ·
             \(node.shared.connectionCount.open) connected · \(MachineFacts.residentBytes() >> 20) MiB</p>
+            \(node.shared.warnings.map { "<p><b>Warning: \($0).</b></p>" }.joined())
             \(alarm)<table><tr><th>Group</th><th>Leader</th><th>Term</th><th>Committed</th><th>Applied</th><th>Log</th></tr>
             \(rows.joined(separator: "\n"))
             </table></body></html>

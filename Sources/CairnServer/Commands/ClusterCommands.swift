@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 import CairnQuery
 import CairnReplication
@@ -11,8 +12,12 @@ enum ClusterCommands {
                 CommandSpecification(
                     [CommandField("cairnLayout")],
                     help: "the nodes and groups of the cluster, for routing clients", effect: .reads, access: .anyUser)
-            ) { _, node in
+            ) { invocation, node in
                 var reply = DocumentBuilder()
+                // Also where nobody is held to rights yet, so that the client goes on when they are.
+                if invocation.connection.login.account?.rights.allow(onCluster: [.internal]) == false {
+                    reply.append("mayRoute", false)
+                }
                 reply.append(elementsOf: node.shared.layout.document)
                 reply.append("ok", 1.0)
                 return reply.finish()
@@ -22,7 +27,7 @@ enum ClusterCommands {
                     [CommandField("cairnStatus")],
                     help: "how this node and its replicas are", effect: .reads, access: .cluster([.serverStatus])),
                 status),
-        ] + KeyCommands.all
+        ]
     }
 
     private static func status(_ invocation: Invocation, _ node: isolated NodeLoop) async -> Document {
@@ -37,6 +42,7 @@ enum ClusterCommands {
             "residentBytes": .int64(Int64(MachineFacts.residentBytes())),
             "connections": .int64(Int64(shared.connectionCount.open)),
         ]
+        if !shared.warnings.isEmpty { reply.append("warnings", .array(BSONArray(shared.warnings.map { .text($0) }))) }
         if let levels = node.peers?.levels {
             reply.append("level", .int32(Int32(levels.level.rawValue)))
             reply.append("newestLevel", .int32(Int32(shared.configuration.newestLevel.rawValue)))

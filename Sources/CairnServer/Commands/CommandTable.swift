@@ -29,8 +29,11 @@ final class Command: Sendable {
     let specification: CommandSpecification
     let action: Action
     let fields: CommandFields
+    /// What the audit log calls it; nil for a command that it has only when it is refused.
+    let audit: AuditEvent.Kind?
 
-    init(_ specification: CommandSpecification, _ action: Action) {
+    init(_ specification: CommandSpecification, _ action: Action, audit: AuditEvent.Kind? = nil) {
+        self.audit = audit
         self.specification = specification
         self.action = action
         fields = CommandFields(specification)
@@ -62,13 +65,24 @@ struct CommandTable: Sendable {
 
     /// - Parameter includesTestCommands: whether commands that break things on purpose are among them.
     init(includesTestCommands: Bool = false) {
-        let own = [
-            HelloCommand.all, DiagnosticCommands.all, SessionCommands.all, OperationCommands.all, ClusterCommands.all,
-            NodeCommands.all, ProfileCommand.all, ServerParameters.commands, InventoryCommands.all,
-            GroupCallCommand.all,
-            includesTestCommands ? FailPointCommand.all : [],
+        func routed(_ list: [RoutedCommand]) -> [Command] { list.map { Command($0.specification, .routed($0)) } }
+        // The kind is for those of a list that administer something.
+        let lists: [([Command], AuditEvent.Kind?)] = [
+            (HelloCommand.all + LoginCommands.all + SessionCommands.all + GroupCallCommand.all, nil),
+            (UserCommands.all, .user), (NodeCommands.all, .member), (KeyCommands.all, .key),
+            (DiagnosticCommands.all + OperationCommands.all + ClusterCommands.all + ProfileCommand.all, .server),
+            (
+                ServerParameters.commands + InventoryCommands.all + (includesTestCommands ? FailPointCommand.all : []),
+                .server
+            ),
+            (routed(RoutedCommand.reads + RoutedCommand.writes + RoutedCommand.reports), nil),
+            (routed(RoutedCommand.collections), .collection), (routed(RoutedCommand.indexes), .index),
         ]
-        commands = own.joined() + RoutedCommand.all.map { Command($0.specification, .routed($0)) }
+        commands = lists.flatMap { list, kind in
+            list.map {
+                Command($0.specification, $0.action, audit: $0.specification.effect == .administers ? kind : nil)
+            }
+        }
         byName = NameTable(commands.flatMap { command in command.spellings.map { ($0, command) } })
     }
 

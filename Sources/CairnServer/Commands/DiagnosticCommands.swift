@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 import CairnDatabase
 import CairnQuery
@@ -24,7 +25,7 @@ enum DiagnosticCommands {
             .local(
                 CommandSpecification(
                     [CommandField("buildInfo")],
-                    help: "describes this build", effect: .reads, access: .anyone,
+                    help: "describes this build", effect: .reads, access: .anyUser,
                     traits: [.openFields, .transactional])
             ) { _, _ in buildInfo },
             .local(
@@ -46,20 +47,8 @@ enum DiagnosticCommands {
             },
             .local(
                 CommandSpecification(
-                    [CommandField("connectionStatus"), CommandField("showPrivileges", .flag)],
-                    help: "who is logged in on this connection", effect: .reads, access: .anyone,
-                    traits: [.transactional])
-            ) { invocation, _ in
-                var information: Document = ["authenticatedUsers": [], "authenticatedUserRoles": []]
-                if invocation.body["showPrivileges"]?.isTruthy == true {
-                    information.append("authenticatedUserPrivileges", [])
-                }
-                return ["authInfo": .document(information), "ok": .double(1)]
-            },
-            .local(
-                CommandSpecification(
                     [CommandField("whatsmyuri")],
-                    help: "the client's address as the node sees it", effect: .reads, access: .anyone)
+                    help: "the client's address as the node sees it", effect: .reads, access: .anyUser)
             ) { invocation, _ in
                 ["you": .string(BSONString(invocation.connection.remote)), "ok": .double(1)]
             },
@@ -75,7 +64,7 @@ enum DiagnosticCommands {
             .local(
                 CommandSpecification(
                     [CommandField("listCommands")],
-                    help: "lists the commands", effect: .reads, access: .anyone), listCommands),
+                    help: "lists the commands", effect: .reads, access: .anyUser), listCommands),
             .local(
                 CommandSpecification(
                     [

@@ -1,3 +1,5 @@
+import CairnClient
+import CairnSecurity
 import CairnBSON
 import CairnClient
 import CairnDatabase
@@ -14,31 +16,37 @@ enum GroupCallCommand {
     static var all: [Command] {
         let specification = CommandSpecification(
             [CommandField("cairnGroupCall"), CommandField("group")],
-            help: "carries a routing client's request to a replica of a group", effect: .writes, access: .anyUser,
+            help: "carries a routing client's request to a replica of a group", effect: .writes,
+            access: .cluster([.internal]),
             traits: [.unprofiled])
         return [Command(specification, .groupCall)]
     }
 
-    /// Admits the command as any other. The operation in it is admitted by its own ``GroupOperation/access``.
+    /// Admits the command as any other, and begins it. What it carries passes by the checks of commands, so of the
+    /// built-in roles only `__system` allows it.
+    ///
+    /// - Returns: false when it is not admitted. It then goes the way of other commands, which says why.
     static func begin(
         _ request: ClientRequest, as command: Command, checked: Result<GenericArguments, QueryError>?,
         on connection: ClientConnection, node: isolated NodeLoop
-    ) {
-        do throws(QueryError) {
-            // To check the fields of the usual message one by one would add a fifteenth to a point read.
-            let usual = request.sequences.isEmpty ? GroupCallMessage.contents(of: request.body) : nil
-            let fields = usual == nil ? checked : .success(GenericArguments())
-            _ = try node.admit(request, as: command, checked: fields, on: connection)
-            if let usual { return call(usual.group, usual.request, for: request, on: connection, node: node) }
-            guard case .binary(let payload)? = request.body.first?.value,
-                let group = request.body["group"]?.int64Exactly.flatMap({ UInt32(exactly: $0) })
-            else { throw QueryError(.badValue, "\(command.name) takes binary data and the number of a group") }
+    ) -> Bool {
+        // To check the fields of the usual message one by one would add a tenth to a point read.
+        let usual = request.sequences.isEmpty ? GroupCallMessage.contents(of: request.body) : nil
+        let fields = usual == nil ? checked : .success(GenericArguments())
+        guard (try? node.admit(request, as: command, checked: fields, on: connection)) != nil else { return false }
+        if let usual {
+            call(usual.group, usual.request, for: request, on: connection, node: node)
+        } else if case .binary(let payload)? = request.body.first?.value,
+            let group = request.body["group"]?.int64Exactly.flatMap({ UInt32(exactly: $0) })
+        {
             call(GroupID(group), payload.data, for: request, on: connection, node: node)
-        } catch {
+        } else {
+            let error = QueryError(.badValue, "\(command.name) takes binary data and the number of a group")
             node.write(
                 request.envelope.encode(Router.errorReply(error), requestID: node.sessions.nextRequestID()),
                 to: connection)
         }
+        return true
     }
 
     private static func call(
@@ -48,7 +56,7 @@ enum GroupCallCommand {
         let id = connection.id
         let loop = node
         let answerID = node.sessions.nextRequestID()
-        node.call(bytes, group: group, by: connection.principal, among: node.siblings) { answer in
+        node.call(bytes, group: group, by: .router, among: node.siblings) { answer in
             guard answer.byteCount > LargeMessages.byteCount else {
                 let bytes = encode(answer, to: request, numbered: answerID)
                 return loop.onLoop { loop in

@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 import CairnQuery
 import CairnSharding
@@ -83,6 +84,7 @@ enum HelloCommand {
         if !connection.compressors.isEmpty {
             reply.append("compression", .array(BSONArray(connection.compressors.map { .string(BSONString($0.name)) })))
         }
+        reply.append(elementsOf: await LoginCommands.greet(invocation, node))
         reply.append("ok", .double(1))
         return reply.finish()
     }

@@ -1,20 +1,12 @@
+import CairnSecurity
 import CairnBSON
 import CairnQuery
 import CairnSharding
 
-/// What monitors and shells ask about users, logs and the use of collections.
+/// What monitors and shells ask about logs and the use of collections.
 enum InventoryCommands {
     static var all: [Command] {
         [
-            .local(
-                CommandSpecification(
-                    [
-                        CommandField("usersInfo"), CommandField("showCredentials", .flag),
-                        CommandField("showPrivileges", .flag), CommandField("showAuthenticationRestrictions", .flag),
-                        CommandField("showCustomData", .flag), CommandField("filter", .object),
-                    ],
-                    help: "lists users, of which there are none", effect: .reads, access: .database([.viewUser])),
-                usersInfo),
             .local(
                 CommandSpecification(
                     [CommandField("getLog", .string)],
@@ -25,9 +17,10 @@ enum InventoryCommands {
                     [CommandField("logRotate")],
                     help: "begins a new log file, where the node writes one", effect: .administers,
                     access: .cluster([.logRotate]))
-            ) { _, _ in
-                // The node writes to standard error, and whoever collects that decides about files.
-                ["ok": .double(1)]
+            ) { _, node in
+                // The node's own log goes to standard error, and whoever collects that decides about files.
+                await node.shared.audit?.reopen()
+                return ["ok": .double(1)]
             },
             .local(
                 CommandSpecification(
@@ -35,25 +28,6 @@ enum InventoryCommands {
                     help: "how often, and for how long, collections were used over this node", effect: .reads,
                     access: .cluster([.top]), traits: [.adminOnly]), top),
         ]
-    }
-
-    private static func usersInfo(_ invocation: Invocation, _ node: isolated NodeLoop) throws -> Document {
-        func isName(_ value: Value) -> Bool {
-            switch value {
-            case .string: true
-            case .document(let name):
-                name["forAllDBs"] != nil || (name["user"]?.stringValue != nil && name["db"]?.stringValue != nil)
-            default: false
-            }
-        }
-        let isKnown =
-            switch invocation.argument {
-            case .array(let names)?: names.allSatisfy(isName)
-            case let value?: value.isNumber || isName(value)
-            case nil: false
-            }
-        guard isKnown else { throw QueryError(.badValue, "UserName must be either a string or an object") }
-        return ["users": [], "ok": .double(1)]
     }
 
     private static func getLog(_ invocation: Invocation, _ node: isolated NodeLoop) throws -> Document {

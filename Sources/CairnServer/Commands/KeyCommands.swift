@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 import CairnFiles
 import CairnQuery
@@ -9,6 +10,15 @@ import CairnStorage
 enum KeyCommands {
     static var all: [Command] {
         [
+            .local(
+                CommandSpecification(
+                    [CommandField("rotateCertificates"), CommandField("message", .string)],
+                    help: "reads the node's files for TLS anew", effect: .administers,
+                    access: .cluster([.rotateCertificates]))
+            ) { _, node in
+                guard let problem = await node.shared.tls.reload() else { return ["ok": 1.0] }
+                throw QueryError(.invalidSSLConfiguration, "the node goes on with what it had: \(problem)")
+            },
             .local(
                 CommandSpecification(
                     [CommandField("cairnRotateKey"), CommandField("rewrite", .bool)],

@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 import CairnQuery
 import CairnRaft
@@ -71,7 +72,7 @@ enum NodeCommands {
             change(
                 CommandSpecification(
                     [CommandField("cairnMoveLeader"), CommandField("node", .number), CommandField("group", .number)],
-                    help: "has {node} lead {group}", effect: .administers, access: .cluster([.moveChunk]))
+                    help: "has {node} lead {group}", effect: .administers, access: .cluster([.replSetStateChange]))
             ) { invocation in
                 guard let group = invocation.body["group"]?.int64Exactly.flatMap({ UInt32(exactly: $0) }) else {
                     throw QueryError(.badValue, "cairnMoveLeader needs 'group', the number of a group")

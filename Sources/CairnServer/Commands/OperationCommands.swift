@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 import CairnQuery
 import CairnSharding
@@ -11,17 +12,29 @@ enum OperationCommands {
             .local(
                 CommandSpecification(
                     [CommandField("currentOp")],
-                    help: "lists the operations that run on this node", effect: .reads, access: .cluster([.inprog]),
+                    help: "lists the operations that run on this node", effect: .reads,
+                    access: .rule { $0.body["$ownOps"]?.isTruthy == true || $0.rights.allow(onCluster: [.inprog]) },
                     traits: [.openFields]), currentOp),
             .local(
                 CommandSpecification(
                     [CommandField("killOp"), CommandField("op", .number)],
-                    help: "stops an operation by its number", effect: .administers, access: .cluster([.killop]))
+                    help: "stops an operation by its number", effect: .administers, access: .anyUser)
             ) { invocation, node in
                 guard let number = invocation.body["op"]?.int64Exactly else {
                     throw QueryError(.badValue, "killOp takes the operation's number in 'op'")
                 }
-                for loop in node.siblings { await loop.killOperation(Int32(truncatingIfNeeded: number)) }
+                // Without the right to stop any operation, a user stops its own.
+                let owner = node.heldAccount(on: invocation.connection).flatMap {
+                    $0.rights.allow(onCluster: [.killop]) ? nil : $0.name
+                }
+                var isFound = false
+                for loop in node.siblings where await loop.killOperation(Int32(truncatingIfNeeded: number), of: owner) {
+                    isFound = true
+                }
+                guard isFound || owner == nil else {
+                    throw QueryError(
+                        .unauthorized, "not authorized to stop operation \(number), which is not one's own")
+                }
                 return ["info": "attempting to kill op", "ok": .double(1)]
             },
         ]
@@ -38,10 +51,13 @@ enum OperationCommands {
         }
         let filter = try Filter(parsing: conditions.finish())
         let idleConnections = invocation.body["$all"]?.isTruthy == true
+        let own = node.heldAccount(on: invocation.connection).flatMap {
+            invocation.body["$ownOps"]?.isTruthy == true ? [$0.name].value(.user) : nil
+        }
         var operations: [Value] = []
         for loop in node.siblings {
             for operation in await loop.currentOperations(idleConnections: idleConnections)
-            where try filter.matches(operation) {
+            where try (own == nil || operation["effectiveUsers"] == own) && filter.matches(operation) {
                 operations.append(.document(operation))
             }
         }
@@ -70,6 +86,7 @@ extension NodeLoop {
         builder.append("client", connection.remote)
         if let name = connection.applicationName { builder.append("appName", name) }
         if let metadata = connection.clientMetadata { builder.append("clientMetadata", metadata) }
+        if let user = connection.login.account?.name { builder.append("effectiveUsers", [user].value(.user)) }
         builder.append("active", connection.current != nil)
         builder.append("currentOpTime", Date().ISO8601Format())
         guard let operation = connection.current else { return builder.finish() }
@@ -82,7 +99,7 @@ extension NodeLoop {
         builder.append("op", (request.command?.specification.kind ?? .command).rawValue)
         let collection: String = request.body.first?.value.stringValue ?? "$cmd"
         builder.append("ns", "\(request.database).\(collection)")
-        builder.append("command", request.body)
+        builder.append("command", request.shownBody)
         if request.command?.name == "createIndexes",
             let build = router?.indexBuilds.builds(on: "\(request.database).\(collection)").first
         {
@@ -99,10 +116,15 @@ extension NodeLoop {
     }
 
     /// Cancels the operation of that number if it runs on this loop.
-    func killOperation(_ number: Int32) {
-        for connection in sessions.connections.values where connection.current?.number == number {
-            interrupt(connection)
-        }
+    ///
+    /// - Parameter user: whose it has to be; nil for anybody's.
+    /// - Returns: whether there was one.
+    func killOperation(_ number: Int32, of user: Name?) -> Bool {
+        guard let connection = sessions.connections.values.first(where: { $0.current?.number == number }),
+            user == nil || connection.login.account?.name == user
+        else { return false }
+        interrupt(connection)
+        return true
     }
 
     /// Has the operation of a connection end as soon as it can.

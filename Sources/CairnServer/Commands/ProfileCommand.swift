@@ -1,9 +1,19 @@
+import CairnSecurity
 import CairnBSON
 import CairnQuery
 import CairnSharding
 
 /// `profile`: what of a database's operations this node writes down.
 enum ProfileCommand {
+    /// Who may read the profile may also ask for the level.
+    private static let access = Access.rule { demand in
+        let onlyAsks =
+            demand.argument?.int64Exactly == -1
+            && ["slowms", "sampleRate", "filter"].allSatisfy { demand.body[$0] == nil }
+        return demand.rights.allow([.enableProfiler], on: demand.database)
+            || onlyAsks && demand.isAllowed([.find], on: "system.profile")
+    }
+
     static var all: [Command] {
         [
             .local(
@@ -13,7 +23,7 @@ enum ProfileCommand {
                         CommandField("sampleRate", .number), CommandField("filter"),
                     ],
                     help: "sets or reads what this node writes down of a database's operations", effect: .administers,
-                    access: .database([.enableProfiler]), traits: [.unprofiled])
+                    access: access, traits: [.unprofiled])
             ) {
                 try profile($0, $1)
             }

@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 import CairnQuery
 import CairnSharding

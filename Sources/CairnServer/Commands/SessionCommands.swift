@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 import CairnQuery
 import CairnSharding
@@ -33,7 +34,8 @@ enum SessionCommands {
                     traits: [.stable])
             ) { invocation, node in
                 let ids = try sessions(invocation)
-                for loop in node.siblings { await loop.noteUse(ofSessions: ids) }
+                let user = invocation.connection.login.account?.name
+                for loop in node.siblings { await loop.noteUse(ofSessions: ids, by: user) }
                 return ["ok": .double(1)]
             },
             .local(
@@ -54,26 +56,34 @@ enum SessionCommands {
         ]
     }
 
+    /// Ends sessions of the caller's own.
     private static func end(
         _ ids: [Binary]?, _ invocation: Invocation, _ node: isolated NodeLoop
     ) async throws -> Document {
+        await end(ids, of: node.heldAccount(on: invocation.connection).map { [$0.name] }, invocation, node)
+    }
+
+    private static func end(
+        _ ids: [Binary]?, of users: Set<Name>?, _ invocation: Invocation, _ node: isolated NodeLoop
+    ) async -> Document {
         let connection = invocation.connection.id
-        for loop in node.siblings { await loop.endSessions(ids, besides: connection) }
+        for loop in node.siblings { await loop.endSessions(ids, of: users, besides: connection) }
         return ["ok": .double(1)]
     }
 
-    /// Without access control all sessions are nobody's, and only those that are asked for by no name are meant.
     private static func killAll(_ invocation: Invocation, _ node: isolated NodeLoop) async throws -> Document {
         guard case .array(let users)? = invocation.argument else {
             throw QueryError(.typeMismatch, "killAllSessions takes an array of users, which may be empty")
         }
+        var names: Set<Name> = []
         for user in users {
-            guard case .document(let name) = user, name["user"]?.stringValue != nil, name["db"]?.stringValue != nil
+            guard let name = user.asDocument?["user"]?.asString, let database = user.asDocument?["db"]?.asString
             else {
                 throw QueryError(.typeMismatch, "a user is a document {user: <name>, db: <database>}")
             }
+            names.insert(Name(name, in: database))
         }
-        return users.isEmpty ? try await end(nil, invocation, node) : ["ok": .double(1)]
+        return await end(nil, of: names.isEmpty ? nil : names, invocation, node)
     }
 
     /// The ids that a command lists.

@@ -19,7 +19,10 @@ public enum ConfigurationLoader {
         "storage.tablet-wal", "storage.reader-threads",
         "storage.compaction-bytes-per-second", "storage.ttl-sleep-seconds",
         "encryption.key-file", "encryption.key", "encryption.key-command",
-        "log.level", "log.long-turn-ms",
+        "security.users", "security.iterations", "security.tls", "security.peers", "security.certificate",
+        "security.private-key", "security.authority", "security.revoked", "security.key-file",
+        "audit.path", "audit.kinds", "audit.users", "audit.namespaces",
+        "log.level", "log.long-turn-ms", "log.redact",
     ]
 
     /// - Parameters:
@@ -120,6 +123,22 @@ public enum ConfigurationLoader {
                 fix: "set one of key-file, key and key-command")
         }
         result.encryption = sources.first
+        if let value = try reader.word("security.users") { result.users = try UserMode(parsing: value) }
+        if let value = try reader.integer("security.iterations") { result.passwordIterations = value }
+        if let value = try reader.word("security.tls") { result.tls = try TLSMode(parsing: value, key: "security.tls") }
+        if let value = try reader.word("security.peers") {
+            result.peerTLS = try TLSMode(parsing: value, key: "security.peers")
+        }
+        result.tlsFiles = TLSFiles(
+            certificate: try reader.string("security.certificate"),
+            privateKey: try reader.string("security.private-key"),
+            authority: try reader.string("security.authority"), revoked: try reader.string("security.revoked"),
+            sharedKey: try reader.string("security.key-file"))
+        result.audit.path = try reader.string("audit.path")
+        try result.audit.setKinds(try reader.list("audit.kinds"))
+        result.audit.users = try reader.list("audit.users")
+        result.audit.namespaces = try reader.list("audit.namespaces")
+        if let value = try reader.boolean("log.redact") { result.redactsLog = value }
         if let value = try reader.string("log.level") {
             result.logLevel = value.lowercased() == "warn" ? "warning" : value.lowercased()
         }
@@ -270,6 +289,12 @@ private struct KeyReader {
 
     func string(_ key: String) throws(ConfigurationError) -> String? {
         try value(key, "text") { try config.requiredString(forKey: ConfigKey(key)) }
+    }
+
+    /// Text, of which YAML reads `off` as false.
+    func word(_ key: String) throws(ConfigurationError) -> String? {
+        if let text = config.string(forKey: ConfigKey(key)) { return text }
+        return config.bool(forKey: ConfigKey(key)) == false ? "off" : try string(key)
     }
 
     func strings(_ key: String) throws(ConfigurationError) -> [String]? {

@@ -129,6 +129,17 @@ public struct NodeConfiguration: Sendable {
     public var logBytesMax = 64 << 20
     /// Entries that a group may keep for lagging peers.
     public var logEntriesMax = 100_000
+    public var users = UserMode.off
+    /// Rounds of PBKDF2 for the passwords that are set at this node (15,000, as in MongoDB, to 1,000,000).
+    public var passwordIterations = 15_000
+    /// For clients and for the node's page.
+    public var tls = TLSMode.off
+    /// Between nodes; nil for the same as ``tls``, or for `require` where there is a shared key and no ``tls``.
+    public var peerTLS: TLSMode?
+    public var tlsFiles = TLSFiles()
+    public var audit = AuditConfiguration()
+    /// Whether slow operations are logged and profiled without their values.
+    public var redactsLog = false
     /// Connections that clients may hold at once.
     public var connectionsMax = 10_000
     /// Whether the admin endpoint takes commands that break things on purpose (loopback only).
@@ -239,6 +250,9 @@ public struct NodeConfiguration: Sendable {
         try check(
             (16...10_000_000).contains(logEntriesMax), "raft.log-entries", "\(logEntriesMax) is out of range",
             "leave it out")
+        try check(
+            (15_000...1_000_000).contains(passwordIterations), "security.iterations",
+            "\(passwordIterations) is not in 15000...1000000", "leave it out")
         try check(
             (1...1_000_000).contains(connectionsMax), "node.connections", "\(connectionsMax) is out of range",
             "leave it out")

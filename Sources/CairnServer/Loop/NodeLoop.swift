@@ -61,6 +61,9 @@ actor NodeLoop {
     var judgedPeersAt: UInt64 = 0
     /// Whether a look through the catalog is under way; with many collections it takes more than a second.
     private var resumesCatalogWork = false
+    /// The reads of the users that callers wait for; the first loop does them for all.
+    var userReads = UserReads()
+    private var userWatch: RepeatedTask?
     private var freedMemory = FreedMemory()
     private var ticker: RepeatedTask?
     private var seconds: RepeatedTask?
@@ -98,6 +101,11 @@ actor NodeLoop {
         router?.reports = reports
         seconds = eventLoop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { [weak self] _ in
             self?.assumeIsolated { $0.everySecond() }
+        }
+        guard index == 0, shared.users.mode != .off else { return }
+        userWatch = eventLoop.scheduleRepeatedTask(initialDelay: NodeUsers.readInterval, delay: NodeUsers.readInterval)
+        {
+            [weak self] _ in self?.assumeIsolated { $0.beginReadingUsers() }
         }
     }
 
@@ -168,6 +176,7 @@ actor NodeLoop {
         ticker?.cancel()
         tickedAt.store(.max, ordering: .relaxed)
         seconds?.cancel()
+        userWatch?.cancel()
         for connection in sessions.connections.values { connection.channel.close(promise: nil) }
     }
 
@@ -195,6 +204,7 @@ actor NodeLoop {
 
     private func everySecond() {
         sessions.everySecond()
+        if shared.users.mode == .require { dismissStrangers() }
         let hasIdleProcessors = clock.lookForIdleCores()
         host?.hasIdleProcessors = hasIdleProcessors
         storage?.spareProcessors.areThere = hasIdleProcessors
@@ -240,7 +250,7 @@ actor NodeLoop {
             return answer(.failure(.error(QueryError(.failedToParse, "the request cannot be read: \(error)"))))
         }
         do throws(QueryError) {
-            try principal.require(request.operation.access, for: "\(request.operation)")
+            try principal.admit(request.operation)
         } catch {
             return answer(.failure(.error(error)))
         }

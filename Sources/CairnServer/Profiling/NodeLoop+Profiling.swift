@@ -40,9 +40,10 @@ extension NodeLoop {
         // Nor must a long answer stay in memory for it while others are under way.
         let isLong = reply.byteCount > LargeMessages.byteCount
         let asksForPlan = interest.isRecorded || !isLong && sessions.planQuestions.admit(now: clock.nanoseconds)
-        let record = OperationRecord.make(
+        var record = OperationRecord.make(
             request, specification, reply: reply, on: connection, milliseconds: elapsed / 1_000_000,
             endedAt: clock.wallMilliseconds, planSummary: asksForPlan ? await planSummary(of: request, command) : nil)
+        if shared.configuration.redactsLog { record = OperationRecord.redacted(record) }
         guard shared.profiler.add(record, of: request.database, interest) else { return }
         shared.logger.info(
             "slow operation",

@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 import CairnSharding
 import CairnWire
@@ -36,9 +37,25 @@ enum OperationRecord {
         record.append("ts", .date(milliseconds: endedAt))
         record.append("client", String(connection.remote.prefix { $0 != ":" }))
         if let name = connection.applicationName { record.append("appName", name) }
-        record.append("allUsers", BSONArray())
-        record.append("user", "")
+        let user = connection.login.account?.name
+        record.append("allUsers", (user.map { [$0] } ?? []).value(.user))
+        record.append("user", user?.description ?? "")
         return record.finish()
+    }
+
+    /// The record with the shape of its command and none of the values. An error's message may quote one, so it goes.
+    static func redacted(_ record: Document) -> Document {
+        // A recorded command is short, and BSON bounds its depth.
+        func masked(_ value: Value) -> Value {
+            switch value {
+            case .document(let fields): .document(Document(fields.map { ($0.name.string, masked($0.value)) }))
+            case .array(let items): .array(BSONArray(items.map(masked)))
+            default: "###"
+            }
+        }
+        var record = record.removing("errMsg")
+        if let command = record["command"] { record.set("command", masked(command)) }
+        return record
     }
 
     private static func appendCounts(
@@ -63,7 +80,7 @@ enum OperationRecord {
 
     /// The command without what would fill a profile. A write of one statement is shown as that statement, as MongoDB does.
     private static func shown(_ request: ClientRequest, _ command: CommandSpecification) -> Document {
-        var body = request.body
+        var body = request.shownBody
         for sequence in request.sequences {
             let bytes = sequence.documents.reduce(0) { $0 + $1.byteCount }
             guard bytes + body.byteCount <= commandBytesMax else { continue }

@@ -22,7 +22,7 @@ final class ClientConnection {
 
     let id: ConnectionID
     let channel: any Channel
-    let principal = Principal.client
+    var login = Login()
     /// Messages that came while an earlier one was being answered: answers keep the order of requests.
     private(set) var waiting: Deque<ArraySlice<UInt8>> = []
     private var waitingBytes = 0

@@ -46,6 +46,12 @@ final class ClientRequest: Sendable {
         command = commands[first]
     }
 
+    /// The body as reports and logs may show it.
+    var shownBody: Document {
+        guard command?.specification.traits.contains(.secret) == true else { return body }
+        return Document().appending(name, body.first?.value ?? .null).appending("$db", .text(database))
+    }
+
     /// The same request with another body.
     init(_ other: ClientRequest, body: Document) {
         name = other.name

@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 import CairnQuery
 import CairnSharding
@@ -18,14 +19,22 @@ extension NodeLoop {
             command.specification.kind, documents: request.sequences.first?.documents.count ?? 1)
         let generic: GenericArguments
         do throws(QueryError) {
-            generic = try admit(request, as: command, checked: checked, on: connection)
+            do throws(QueryError) {
+                generic = try admit(request, as: command, checked: checked, on: connection)
+            } catch  where error.code == .unauthorized && connection.login.account != nil {
+                // The right may have been granted a moment ago, at another node.
+                await readUsers()
+                generic = try admit(request, as: command, checked: checked, on: connection)
+            }
         } catch {
-            return Router.errorReply(error)
+            let reply = Router.errorReply(error)
+            if error.code == .unauthorized { await audit(.refusal, request, command, reply: reply, on: connection) }
+            return reply
         }
         if generic.wantsHelp {
             return ["help": .string(BSONString("help for: \(command.name) \(command.help)")), "ok": .double(1)]
         }
-        noteSession(of: request.body)
+        noteSession(of: request.body, by: connection.login.account?.name)
         let isRetryableWrite = command.isWrite && request.body["txnNumber"] != nil
         let plan = shared.failPoints.plan(
             for: [command.name, request.name], applicationName: connection.applicationName ?? request.applicationName,
@@ -37,6 +46,11 @@ extension NodeLoop {
         }
         let start = NIODeadline.now()
         var reply = await carryOut(command, request, on: connection)
+        if shared.audit != nil,
+            let kind = reply["code"] == .int32(ErrorCode.unauthorized.rawValue) ? .refusal : command.audit
+        {
+            await audit(kind, request, command, reply: reply, on: connection)
+        }
         await profile(request, command, reply: reply, since: start, on: connection)
         if command.isWrite, let shortfall = generic.writeConcern?.shortfall(replicas: shared.layout.replicas),
             reply["ok"]?.isTruthy == true
@@ -56,8 +70,9 @@ extension NodeLoop {
         _ request: ClientRequest, as command: Command, checked: Result<GenericArguments, QueryError>?,
         on connection: ClientConnection
     ) throws(QueryError) -> GenericArguments {
+        if shared.users.mode == .require { try requireLogin(for: command, request, on: connection) }
         let generic = if let checked { try checked.get() } else { try request.check(as: command) }
-        try connection.principal.require(command.specification.access, for: command.name)
+        if let account = heldAccount(on: connection) { try authorize(request, as: command, by: account) }
         return generic
     }
 
@@ -65,7 +80,9 @@ extension NodeLoop {
         _ command: Command, _ request: ClientRequest, on connection: ClientConnection
     ) async -> Document {
         switch command.action {
-        case .groupCall: preconditionFailure("a call of a group waits in no task")
+        case .groupCall:
+            // A call comes here only after it was refused at once, and the users have changed since.
+            return Router.errorReply(QueryError(.hostUnreachable, "the user's rights have just changed; ask again"))
         case .routed(let declaration):
             var routed: ClientCommand
             do throws(QueryError) {
@@ -75,6 +92,7 @@ extension NodeLoop {
                 return Router.errorReply(error)
             }
             routed.unreadable = request.unreadable
+            if let account = heldAccount(on: connection) { routed.attribute(to: account) }
             let reply = await route(routed)
             if case .int32(let count)? = reply["n"] { connection.lastWriteCount = count }
             return reply

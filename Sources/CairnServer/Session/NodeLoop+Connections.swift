@@ -165,8 +165,10 @@ extension NodeLoop {
     ) -> ClientRequest? {
         switch message {
         case .request(let request):
-            if let command = request.command, case .groupCall = command.action {
+            if let command = request.command, case .groupCall = command.action,
                 GroupCallCommand.begin(request, as: command, checked: checked, on: connection, node: self)
+            {
+                return nil
             } else if !connection.isClosed || request.command?.isWrite == true {
                 // Who has gone asks nothing any more, but what it wrote it wrote.
                 return request

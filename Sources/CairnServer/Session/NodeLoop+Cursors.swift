@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 import CairnDatabase
 import CairnQuery
@@ -85,18 +86,19 @@ extension NodeLoop {
 
     /// Notes that a command uses its session, here and, once in a while, on the other loops: cursors live as long as
     /// their sessions.
-    func noteSession(of command: Document) {
-        guard let (session, isNews) = sessions.recentSessions.note(command, now: clock.wallMilliseconds) else { return }
+    func noteSession(of command: Document, by user: Name?) {
+        guard let (session, isNews) = sessions.recentSessions.note(command, by: user, now: clock.wallMilliseconds)
+        else { return }
         router?.noteUse(ofSession: session)
         guard isNews, siblings.count > 1 else { return }
         let id = Binary(Array(session.data), subtype: session.subtype)
-        for loop in siblings where loop !== self { loop.onLoop { $0.noteUse(ofSessions: [id]) } }
+        for loop in siblings where loop !== self { loop.onLoop { $0.noteUse(ofSessions: [id], by: user) } }
     }
 
     /// Takes in that sessions were used, on this loop or on another.
-    func noteUse(ofSessions ids: [Binary]) {
+    func noteUse(ofSessions ids: [Binary], by user: Name?) {
         for id in ids {
-            sessions.recentSessions.refresh(id, now: clock.wallMilliseconds)
+            sessions.recentSessions.refresh(id, by: user, now: clock.wallMilliseconds)
             router?.noteUse(ofSession: id)
         }
     }
@@ -105,16 +107,14 @@ extension NodeLoop {
     ///
     /// - Parameters:
     ///   - ids: those sessions; nil for all.
+    ///   - users: whose they have to be; nil for anybody's.
     ///   - connection: the one that asked for it, whose command goes on.
-    func endSessions(_ ids: [Binary]?, besides connection: ConnectionID) {
-        if let ids {
-            for id in ids { sessions.recentSessions.end(id) }
-        } else {
-            sessions.recentSessions = RecentSessions()
-        }
-        router?.closeCursors(ofSessions: ids)
+    func endSessions(_ ids: [Binary]?, of users: Set<Name>?, besides connection: ConnectionID) {
+        func isMeant(_ user: Name?) -> Bool { users.map { user.map($0.contains) ?? false } ?? true }
+        sessions.recentSessions.end(ids, where: isMeant)
+        router?.closeCursors(ofSessions: ids) { isMeant($0?.name) }
         let ended = ids.map(Set.init)
-        for other in sessions.connections.values where other.id != connection {
+        for other in sessions.connections.values where other.id != connection && isMeant(other.login.account?.name) {
             guard let session = other.current?.request.body["lsid"]?.asDocument?["id"]?.asBinary else { continue }
             if ended?.contains(session) ?? true { interrupt(other) }
         }

@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 
 /// The logical sessions that clients used on a node, and when, as one loop knows it: to the minute where it was another
@@ -15,6 +16,8 @@ struct RecentSessions {
         var at: Int64
         /// When the other loops were told, or told this one.
         var toldAt: Int64
+        /// Who used it first.
+        let user: Name?
     }
 
     private var lastUses: [Binary: Use] = [:]
@@ -25,27 +28,31 @@ struct RecentSessions {
     ///
     /// - Returns: the session, and whether it is time to tell the other loops of it; nil when the command has none.
     @discardableResult
-    mutating func note(_ command: Document, now: Int64) -> (id: Binary, isNews: Bool)? {
+    mutating func note(_ command: Document, by user: Name? = nil, now: Int64) -> (id: Binary, isNews: Bool)? {
         guard case .document(let session)? = command["lsid"], case .binary(let id)? = session["id"],
             id.data.count == 16
         else { return nil }
-        guard let toldAt = lastUses[id]?.toldAt else {
-            refresh(id, now: now)
+        guard let last = lastUses[id] else {
+            refresh(id, by: user, now: now)
             return (id, true)
         }
-        let isNews = now - toldAt >= Self.newsMilliseconds
-        lastUses[id] = Use(at: now, toldAt: isNews ? now : toldAt)
+        let isNews = now - last.toldAt >= Self.newsMilliseconds
+        lastUses[id] = Use(at: now, toldAt: isNews ? now : last.toldAt, user: last.user)
         return (id, isNews)
     }
 
     /// Notes that a session was used somewhere on the node, of which all loops hear.
-    mutating func refresh(_ id: Binary, now: Int64) {
+    mutating func refresh(_ id: Binary, by user: Name? = nil, now: Int64) {
         if lastUses[id] == nil, lastUses.count >= Self.countMax { makeRoom(now: now) }
+        let user = lastUses[id]?.user ?? user
         // A copy: the command's bytes must not stay for the sake of sixteen.
-        lastUses[Binary(Array(id.data), subtype: id.subtype)] = Use(at: now, toldAt: now)
+        lastUses[Binary(Array(id.data), subtype: id.subtype)] = Use(at: now, toldAt: now, user: user)
     }
 
-    mutating func end(_ id: Binary) { lastUses[id] = nil }
+    /// Forgets these sessions, or with nil all, where their user is meant.
+    mutating func end(_ ids: [Binary]?, where isMeant: (Name?) -> Bool) {
+        for id in ids ?? Array(lastUses.keys) where isMeant(lastUses[id]?.user) { lastUses[id] = nil }
+    }
 
     /// Forgets a tenth at once, so that the search for the oldest is rare.
     private mutating func makeRoom(now: Int64) {
@@ -64,16 +71,11 @@ struct RecentSessions {
     mutating func documents(now: Int64, where isWanted: (Binary) -> Bool = { _ in true }) -> [Document] {
         expire(now: now)
         return lastUses.filter { isWanted($0.key) }.map { id, lastUse in
-            [
-                "_id": ["id": .binary(id), "uid": .binary(Binary(Self.nobody))],
+            let session: Document = [
+                "_id": ["id": .binary(id), "uid": .binary(Binary(Name.digest(of: lastUse.user)))],
                 "lastUse": .date(milliseconds: lastUse.at),
             ]
+            return lastUse.user.map { session.appending("effectiveUsers", [$0].value(.user)) } ?? session
         }
     }
-
-    /// The SHA-256 of no user's name, which is what sessions have without authentication.
-    private static let nobody: [UInt8] = [
-        0xE3, 0xB0, 0xC4, 0x42, 0x98, 0xFC, 0x1C, 0x14, 0x9A, 0xFB, 0xF4, 0xC8, 0x99, 0x6F, 0xB9, 0x24, 0x27, 0xAE,
-        0x41, 0xE4, 0x64, 0x9B, 0x93, 0x4C, 0xA4, 0x95, 0x99, 0x1B, 0x78, 0x52, 0xB8, 0x55,
-    ]
 }

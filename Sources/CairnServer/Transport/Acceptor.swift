@@ -5,6 +5,8 @@ import NIOPosix
 struct Acceptor: Sendable {
     /// Connections that may wait to be accepted.
     let backlog: Int32
+    /// Nil for a port without TLS.
+    let door: TLSDoor?
 
     /// - Parameter setUp: sets the options of the port's purpose and adds its handlers, before anything is read. When
     ///   it throws, the connection is closed.
@@ -16,7 +18,12 @@ struct Acceptor: Sendable {
             .serverChannelOption(.backlog, value: backlog)
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
             .childChannelOption(LargeMessages.unsentBytes, value: LargeMessages.unsentBytesMax)
-            .childChannelInitializer { channel in channel.eventLoop.makeCompletedFuture { try setUp(channel) } }
+            .childChannelInitializer { channel in
+                channel.eventLoop.makeCompletedFuture {
+                    try door?.protect(channel)
+                    try setUp(channel)
+                }
+            }
             .bind(host: endpoint.host, port: endpoint.port).get()
     }
 }

@@ -11,10 +11,11 @@ struct ClientListener: Sendable {
     let connectionsMax: Int
     let connectionCount: ConnectionCount
     let logger: Logger
+    let door: TLSDoor?
 
     /// Binds the client port.
     func start(on endpoint: SocketEndpoint, group: any EventLoopGroup) async throws -> any Channel {
-        try await Acceptor(backlog: 1024).bind(endpoint, group: group) { [self] channel in
+        try await Acceptor(backlog: 1024, door: door).bind(endpoint, group: group) { [self] channel in
             guard connectionCount.open(limit: connectionsMax) else { throw TooManyConnections() }
             channel.closeFuture.whenComplete { [connectionCount] _ in connectionCount.close() }
             if let options = channel.syncOptions { try Self.set(options) }
@@ -86,16 +87,27 @@ final class ClientChannelHandler: ChannelInboundHandler {
     func channelActive(context: ChannelHandlerContext) {
         let channel = context.channel
         connection = loop.assumeIsolated { $0.open(channel) }
+        if loop.shared.users.mode == .require { decoder.messageBytesMax = Login.strangerBytesMax }
         context.fireChannelActive()
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         guard let connection, !isOver else { return }
+        if decoder.messageBytesMax == Login.strangerBytesMax,
+            loop.assumeIsolated({ $0.sessions.connections[connection]?.login.account != nil })
+        {
+            decoder.messageBytesMax = WireLimits.messageBytesMax
+        }
         let buffer = unwrapInboundIn(data)
         unsafe buffer.withUnsafeReadableBytes { unsafe decoder.feed($0) }
         do throws(WireError) {
             while let message = try decoder.next() {
                 hasSpoken = true
+                if decoder.messageBytesMax == Login.strangerBytesMax,
+                    let unpacked = OpCompressed.announcedByteCount(in: message), unpacked > Login.strangerBytesMax
+                {
+                    throw .lengthOutOfBounds(unpacked)
+                }
                 loop.assumeIsolated { $0.receive(message, on: connection) }
             }
         } catch {

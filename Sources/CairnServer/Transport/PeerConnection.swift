@@ -34,6 +34,7 @@ actor PeerConnection {
     private let logger: Logger
     private let liveness: PeerLiveness
     private let levels: NodeLevels
+    private let tls: NodeTLS
     private let onConnect: @Sendable (isolated PeerConnection) -> Void
     private let onDisconnect: @Sendable (NodeID) -> Void
 
@@ -65,7 +66,7 @@ actor PeerConnection {
 
     init(
         eventLoop: any EventLoop, peer: NodeID, endpoint: SocketEndpoint, hello: LinkHello, barrier: PeerBarrier,
-        logger: Logger, liveness: PeerLiveness, levels: NodeLevels,
+        logger: Logger, liveness: PeerLiveness, levels: NodeLevels, tls: NodeTLS,
         onConnect: @escaping @Sendable (isolated PeerConnection) -> Void,
         onDisconnect: @escaping @Sendable (NodeID) -> Void
     ) {
@@ -77,6 +78,7 @@ actor PeerConnection {
         self.logger = logger
         self.liveness = liveness
         self.levels = levels
+        self.tls = tls
         self.onConnect = onConnect
         self.onDisconnect = onDisconnect
     }
@@ -139,7 +141,7 @@ actor PeerConnection {
 
     private func dial() {
         guard !isClosed else { return }
-        Connector(timeout: .seconds(1))
+        Connector(timeout: .seconds(1), tls: tls.forCallingPeers)
             .connect(host: endpoint.host, port: endpoint.port, on: eventLoop) { [self] channel in
                 try channel.syncOptions?.setOption(LargeMessages.unsentBytes, value: LargeMessages.unsentBytesMax)
                 try channel.syncOptions?.setOption(
@@ -156,10 +158,18 @@ actor PeerConnection {
                 assumeIsolated { connection in
                     switch result {
                     case .success(let channel): connection.opened(channel)
-                    case .failure: connection.dialLater()
+                    case .failure(let error):
+                        if let failure = error as? Handshake.Failure { connection.note(failure) }
+                        connection.dialLater()
                     }
                 }
             }
+    }
+
+    /// Logs why there is no TLS with the peer, once for each reason.
+    private func note(_ failure: Handshake.Failure) {
+        guard exchange(&lastRefusal, with: failure.description) != failure.description else { return }
+        logger.error("TLS with a peer has failed", metadata: ["peer": "\(peer.rawValue)", "reason": "\(failure)"])
     }
 
     private func dialLater() {

@@ -33,10 +33,11 @@ struct PeerListener: Sendable {
     let inbox: any PeerInbox
     let barrier: PeerBarrier
     let logger: Logger
+    let door: TLSDoor?
 
     /// Binds the peer port.
     func start(on endpoint: SocketEndpoint, group: any EventLoopGroup) async throws -> any Channel {
-        try await Acceptor(backlog: 256).bind(endpoint, group: group) { [self] channel in
+        try await Acceptor(backlog: 256, door: door).bind(endpoint, group: group) { [self] channel in
             let caller = IncomingPeer(listener: self, channel: channel)
             try channel.pipeline.syncOperations.addHandler(
                 LinkFrameHandler(

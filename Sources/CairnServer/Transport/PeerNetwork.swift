@@ -73,7 +73,7 @@ final class PeerNetwork: Sendable {
                 hello: LinkHello(
                     purpose: purpose, sender: identity.node.rawValue, receiver: node.id.rawValue,
                     folder: identity.folder, cluster: identity.link.text),
-                barrier: barrier, logger: shared.logger, liveness: liveness, levels: levels,
+                barrier: barrier, logger: shared.logger, liveness: liveness, levels: levels, tls: shared.tls,
                 onConnect: { connection in
                     // The peer may have voted this node into a group without having heard where it is, and when the
                     // meta group has no leader nobody else can tell it.

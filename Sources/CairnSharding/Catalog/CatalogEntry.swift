@@ -107,6 +107,11 @@ enum CatalogCollections {
         id: CollectionID(3), uuid: [UInt8](repeating: 0, count: 15) + [3], database: "config", name: "layout",
         placement: .single, chunks: ShardMap.whole(in: .meta))
 
+    /// The changes of users and roles. No client reaches it by its name.
+    static let directory = CollectionDescriptor(
+        id: CollectionID(4), uuid: [UInt8](repeating: 0, count: 15) + [4], database: "config", name: "system.directory",
+        placement: .single, chunks: ShardMap.whole(in: .meta))
+
     static func descriptor(of namespace: Namespace) -> CollectionDescriptor? {
         guard namespace.database == "config" else { return nil }
         switch namespace.collection {

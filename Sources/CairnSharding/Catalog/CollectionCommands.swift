@@ -1,8 +1,9 @@
+import CairnSecurity
 import CairnQuery
 
 extension RoutedCommand {
     /// The commands that make, change, list and drop collections.
-    static let collections: [RoutedCommand] = [
+    package static let collections: [RoutedCommand] = [
         RoutedCommand(
             CommandSpecification(
                 [
@@ -20,7 +21,7 @@ extension RoutedCommand {
                     CommandField("flags", .number, isStable: false),
                     CommandField("placement", .string, isStable: false),
                 ],
-                help: "creates a collection", effect: .administers, access: .collection([.createCollection]),
+                help: "creates a collection", effect: .administers, access: .creating,
                 traits: [.stable, .transactional])
         ) { (router, command) throws(QueryError) in try await router.create(command) },
         RoutedCommand(
@@ -40,7 +41,7 @@ extension RoutedCommand {
                     CommandField("renameCollection", .string), CommandField("to", .string),
                     CommandField("dropTarget", .flag),
                 ],
-                help: "renames a collection", effect: .administers, access: .database([.renameCollectionSameDB]),
+                help: "renames a collection", effect: .administers, access: .renaming,
                 traits: [.adminOnly])
         ) { (router, command) throws(QueryError) in try await router.renameCollection(command) },
         RoutedCommand(
@@ -55,7 +56,7 @@ extension RoutedCommand {
                     CommandField("dryRun", .flag),
                 ],
                 help: "changes a collection's validator, or what one of its indexes does", effect: .administers,
-                access: .collection([.collMod]), traits: [.stable])
+                access: .modifying, traits: [.stable])
         ) { (router, command) throws(QueryError) in try await router.collMod(command) },
         RoutedCommand(
             CommandSpecification(
@@ -63,7 +64,7 @@ extension RoutedCommand {
                     CommandField("listCollections"), CommandField("filter", .object), CommandField("nameOnly", .flag),
                     CommandField("authorizedCollections", .flag), CommandField("cursor", .object),
                 ],
-                help: "lists the collections of a database", effect: .reads, access: .database([.listCollections]),
+                help: "lists the collections of a database", effect: .reads, access: .listingCollections,
                 traits: [.stable], timeLimit: .none)
         ) { (router, command) throws(QueryError) in try await router.listCollections(command) },
         RoutedCommand(
@@ -73,7 +74,7 @@ extension RoutedCommand {
                     CommandField("authorizedDatabases", .flag),
                 ],
                 aliases: ["listdatabases"], help: "lists the databases", effect: .reads,
-                access: .cluster([.listDatabases]), traits: [.stable], timeLimit: .none)
+                access: .listingDatabases, traits: [.stable], timeLimit: .none)
         ) { (router, command) throws(QueryError) in try await router.listDatabases(command) },
         RoutedCommand(
             CommandSpecification(
@@ -87,7 +88,7 @@ extension RoutedCommand {
                     CommandField("size", .number),
                 ],
                 help: "copies a collection into a capped one", effect: .administers,
-                access: .collection([.find, .convertToCapped]))
+                access: .cloning)
         ) { (router, command) throws(QueryError) in try await router.cloneCollectionAsCapped(command) },
         RoutedCommand(
             CommandSpecification(
@@ -98,13 +99,13 @@ extension RoutedCommand {
                     CommandField("timeseries", .object),
                 ],
                 aliases: ["shardcollection"], help: "spreads a collection over all groups", effect: .administers,
-                access: .collection([.enableSharding]), traits: [.adminOnly])
+                access: .fullName([.enableSharding]), traits: [.adminOnly])
         ) { (router, command) throws(QueryError) in try await router.shardCollection(command) },
         RoutedCommand(
             CommandSpecification(
                 [CommandField("enableSharding", .string), CommandField("primaryShard", .string)],
                 aliases: ["enablesharding"], help: "has nothing to do: collections of any database can be spread",
-                effect: .administers, access: .database([.enableSharding]), traits: [.adminOnly])
+                effect: .administers, access: .enablingSharding, traits: [.adminOnly])
         ) { (router, command) throws(QueryError) in try router.enableSharding(command) },
     ]
 }

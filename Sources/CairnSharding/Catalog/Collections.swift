@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 import CairnQuery
 
@@ -135,8 +136,18 @@ extension Router {
         }
         let namesOnly = command.body.flag("nameOnly") ?? false
         let entries = try await catalogEntries(database: command.database, command.context)
+        // Who may not list them is told the names of those that it may use.
+        let database = BSONString(command.database)
+        let limit = command.account.flatMap { $0.rights.allow([.listCollections], on: database) ? nil : $0.rights }
         let documents = try await apartIfMany(entries.count, command.context) { () throws(QueryError) in
-            try Router.listing(of: entries, matching: filter, namesOnly: namesOnly)
+            guard let limit else { return try Router.listing(of: entries, matching: filter, namesOnly: namesOnly) }
+            let usable = entries.filter { limit.touch(database, BSONString($0.descriptor.name)) }
+            var shown: [Document] = []
+            for names in try Router.listing(of: usable, matching: nil, namesOnly: true)
+            where try filter?.matches(names) ?? true {
+                shown.append(names)
+            }
+            return shown
         }
         let size = try command.body.nested("cursor")?.count("batchSize")
         return try await firstReply(
@@ -196,7 +207,10 @@ extension Router {
         var databases: [Value] = []
         var total: Int64 = 0
         var turnBegan = clock.nanoseconds
-        for name in collections.keys.sorted() {
+        let limit = command.account.map(\.rights).flatMap {
+            $0.allow(onCluster: [.listDatabases]) && !command.body.says("authorizedDatabases") ? nil : $0
+        }
+        for name in collections.keys.sorted() where limit?.touch(BSONString(name)) ?? true {
             var document: Document = ["name": .string(BSONString(name))]
             if !namesOnly {
                 var size: Int64 = 0

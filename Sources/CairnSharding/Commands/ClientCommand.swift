@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 import CairnQuery
 
@@ -19,6 +20,9 @@ public struct ClientCommand: Sendable {
     var routersStamp: SessionStamp?
     /// When to give up, by ``RouterClock/nanoseconds``; nil means the router's usual time from now.
     public var deadline: UInt64?
+
+    /// See ``CommandContext/account``.
+    package private(set) var account: Account?
 
     /// What holds while it is carried out; ``Router/run(_:)`` sets it.
     var context = CommandContext.endless
@@ -52,6 +56,17 @@ public struct ClientCommand: Sendable {
     ) {
         self.init(name: name, database: database, body: body, sequences: sequences, deadline: context.deadline)
         self.context = context
+        account = context.account
+    }
+
+    /// Makes it a user's command. Its session is that user's alone from here on.
+    package mutating func attribute(to account: Account) {
+        self.account = account
+        session = session.map {
+            SessionStamp(
+                sessionHigh: $0.sessionHigh ^ account.sessionKey.high,
+                sessionLow: $0.sessionLow ^ account.sessionKey.low, transactionNumber: $0.transactionNumber)
+        }
     }
 
     /// Reads name, `$db`, `lsid` and `txnNumber` out of an OP_MSG's body.

@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnProtocol
 import CairnQuery
 
@@ -12,6 +13,8 @@ struct CommandContext: Sendable {
     var limit: UInt64?
     /// The client's number for a write that it may send again.
     var session: SessionStamp?
+    /// Whose command it is, where users are held to their rights. It was admitted before it came here.
+    var account: Account?
     /// The version at which groups are read; nil for one that the read chooses.
     var readVersion: Version?
 

@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 import CairnProtocol
 import CairnQuery
@@ -65,6 +66,8 @@ package struct CommandSpecification: Sendable {
         package static let planned = Traits(rawValue: 1 << 5)
         /// The profiler passes it over: it waits on purpose, or is no use of the database.
         package static let unprofiled = Traits(rawValue: 1 << 6)
+        /// Its fields hold a password or a proof of one. Reports and logs show its name alone.
+        package static let secret = Traits(rawValue: 1 << 7)
     }
 
     /// In the order in which they are documented. The first is the command's own, and gives it its name.

@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 import CairnQuery
 
@@ -5,15 +6,25 @@ import CairnQuery
 /// values.
 extension Router {
     func variables(of command: ClientCommand) async throws(QueryError) -> Document? {
-        try await values(of: try command.body.nested("let"), command.context)
+        let given = try await values(of: try command.body.nested("let"), command.context)
+        return command.namesUserRoles ? Self.adding(rolesOf: command.account, to: given) : given
     }
 
-    func values(of variables: Document?, _ context: CommandContext) async throws(QueryError) -> Document? {
+    /// With `$$USER_ROLES`. Without it, that variable is an empty array.
+    static func adding(rolesOf account: Account?, to variables: Document?) -> Document? {
+        guard let account else { return variables }
+        return (variables ?? Document()).removing(userRoles).appending(userRoles, account.rolesVariable)
+    }
+
+    fileprivate static let userRoles = "USER_ROLES"
+
+    private func values(of variables: Document?, _ context: CommandContext) async throws(QueryError) -> Document? {
         guard let variables else { return nil }
         let environment = QueryContext(nowMilliseconds: clock.wallMilliseconds)
         return try await hereOrApart(context) { () throws(QueryError) in
             var builder = DocumentBuilder()
-            for variable in variables {
+            // A view may filter by the user's roles, so no client may say what they are.
+            for variable in variables where variable.name != Router.userRoles {
                 let value = try Expression(parsing: variable.value, context: environment).evaluate(Document())
                 builder.append(variable.name, value ?? .null)
                 guard builder.byteCount <= Update.documentBytesMax else {
@@ -23,5 +34,19 @@ extension Router {
             }
             return builder.finish()
         }
+    }
+}
+
+extension ClientCommand {
+    /// Whether it is a user's, and may have `$$USER_ROLES` in an expression.
+    var namesUserRoles: Bool {
+        guard account != nil, declaration?.specification.kind != .insert else { return false }
+        return body.hasUserRoles || sequences.contains { $0.documents.contains(where: \.hasUserRoles) }
+    }
+}
+
+extension Document {
+    fileprivate var hasUserRoles: Bool {
+        bytes.indices.contains { bytes[$0] == UInt8(ascii: "$") && bytes[$0...].starts(with: "$$USER_ROLES".utf8) }
     }
 }

@@ -37,10 +37,16 @@ public struct Namespace: Hashable, Sendable, CustomStringConvertible {
     /// Zero, slash, backslash, dot, space, quotation mark, dollar.
     private static let forbidden: [UInt8] = [0, 0x2F, 0x5C, 0x2E, 0x20, 0x22, 0x24]
 
-    static func check(database: String) throws(QueryError) {
+    package static func check(database: String) throws(QueryError) {
         guard !database.isEmpty, database.utf8.count < 64, !database.utf8.contains(where: forbidden.contains) else {
             throw QueryError(.invalidNamespace, "Invalid database name: '\(database)'")
         }
+    }
+
+    /// By their bytes, as the catalog and privileges tell names apart. Strings would take `é` for `e` with an accent.
+    public static func == (left: Namespace, right: Namespace) -> Bool {
+        left.collection.utf8.elementsEqual(right.collection.utf8)
+            && left.database.utf8.elementsEqual(right.database.utf8)
     }
 
     public var description: String { "\(database).\(collection)" }

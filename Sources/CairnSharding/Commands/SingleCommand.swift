@@ -49,7 +49,8 @@ extension Router {
     private func begin(
         _ command: ClientCommand, cancellation: Cancellation?, completion: @escaping (SingleOutcome) -> Void
     ) -> Bool {
-        switch command.declaration?.shortWay {
+        guard !command.namesUserRoles else { return false }
+        return switch command.declaration?.shortWay {
         case .insert: beginInsert(command, completion)
         case .find: beginFind(command, cancellation, completion)
         case .update: beginUpdate(command, completion)

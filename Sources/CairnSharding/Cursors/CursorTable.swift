@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 
 /// The cursors that clients hold at a router, and whose they are.
@@ -26,6 +27,7 @@ struct CursorTable {
 
     /// Who opened a cursor, and how.
     private struct Owner {
+        let account: Account?
         let session: Value?
         let neverTimesOut: Bool
         let command: Document
@@ -80,19 +82,23 @@ struct CursorTable {
     var hasUnclaimed: Bool { !unclaimed.isEmpty }
 
     /// Takes in that `reply` gave a cursor to the client that sent `command`.
-    mutating func claim(_ reply: Document, of command: Document, now: UInt64, wallMilliseconds: Int64) {
+    mutating func claim(_ reply: Document, of request: ClientCommand, now: UInt64, wallMilliseconds: Int64) {
+        let command = request.body
         guard let cursor = reply["cursor"]?.asDocument, let id = cursor["id"]?.int64Exactly,
             unclaimed.remove(id) != nil
         else { return }
         let session = command["lsid"]?.compacted()
         cursors[id]?.owner = Owner(
-            session: session, neverTimesOut: command["noCursorTimeout"]?.isTruthy == true,
+            account: request.account, session: session, neverTimesOut: command["noCursorTimeout"]?.isTruthy == true,
             command: Self.shown(command),
             openedAtMilliseconds: wallMilliseconds)
         cursors[id]?.documents = Int64(cursor["firstBatch"]?.asArray?.count ?? 0)
         cursors[id]?.usedAtMilliseconds = wallMilliseconds
         if let key = session.flatMap(Self.key) { sessions[key, default: Session(usedAt: now)].cursors.insert(id) }
     }
+
+    /// The user who opened a cursor; nil where nobody is held to rights.
+    func account(of id: Int64) -> Account? { cursors[id]?.owner?.account }
 
     /// Takes in that a cursor gave out a batch.
     mutating func noteBatch(of id: Int64, documents: Int, wallMilliseconds: Int64) {
@@ -137,9 +143,13 @@ struct CursorTable {
     }
 
     /// Takes out the cursors of some sessions, or with nil those of all.
-    mutating func remove(ofSessions ended: [Binary]?) -> [RouterCursor] {
+    mutating func remove(ofSessions ended: [Binary]?, where isMeant: (Account?) -> Bool) -> [RouterCursor] {
         let ids = (ended ?? Array(sessions.keys)).flatMap { sessions[$0]?.cursors ?? [] }
-        return ids.compactMap { remove($0) }
+        return ids.filter { isMeant(account(of: $0)) }.compactMap { remove($0) }
+    }
+
+    mutating func remove(where isVoid: (Account) -> Bool) -> [RouterCursor] {
+        cursors.keys.filter { account(of: $0).map(isVoid) == true }.compactMap { remove($0) }
     }
 
     // MARK: Reports
@@ -152,6 +162,7 @@ struct CursorTable {
             var document: Document = [
                 "type": "idleCursor", "host": .string(BSONString(host)), "ns": .string(BSONString(cursor.namespace)),
             ]
+            if let account = owner.account { document.append("effectiveUsers", [account.name].value(.user)) }
             if let session = owner.session { document.append("lsid", session) }
             document.append(
                 "cursor",

@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 import CairnQuery
 
@@ -13,6 +14,14 @@ extension Router {
         }
         guard let cursor = cursors[id] else {
             throw QueryError(.cursorNotFound, "cursor id \(id) not found")
+        }
+        if let account = command.account {
+            guard let owner = cursors.account(of: id), owner.isSameUser(as: account) else {
+                throw QueryError(.unauthorized, "cursor id \(id) was not created by the authenticated user")
+            }
+            guard owner.tenure == account.tenure else {
+                throw QueryError(.cursorKilled, "cursor id \(id) has ended, because its user has lost a right")
+            }
         }
         let namespace = "\(command.database).\(collection)"
         guard cursor.namespace == namespace else {
@@ -63,6 +72,11 @@ extension Router {
         for value in list {
             guard let id = value.asInt64Exactly else {
                 throw QueryError(.typeMismatch, "BSON field 'killCursors.cursors' must hold numbers")
+            }
+            if let account = command.account, cursors[id] != nil, cursors.account(of: id)?.name != account.name,
+                !account.rights.allow(onCluster: [.killAnyCursor])
+            {
+                throw QueryError(.unauthorized, "not authorized to kill cursor id \(id), which is another user's")
             }
             if let cursor = cursors.remove(id) {
                 closeAtGroups(cursor)

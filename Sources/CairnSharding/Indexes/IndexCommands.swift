@@ -1,8 +1,9 @@
+import CairnSecurity
 import CairnQuery
 
 extension RoutedCommand {
     /// The commands that make, list and drop indexes, and their plans.
-    static let indexes: [RoutedCommand] = [
+    package static let indexes: [RoutedCommand] = [
         RoutedCommand(
             CommandSpecification(
                 [

@@ -26,8 +26,10 @@ extension Router {
                 "The 'cursor' option is required, except for aggregate with the explain argument")
         }
         let given = try command.body.givenCollation()
+        // Also when it does not name them: it may join a view that does.
+        let variables = Self.adding(rolesOf: command.account, to: try await variables(of: command))
         var arguments = AggregateArguments(
-            stages: stages, variables: try await variables(of: command), hint: command.body["hint"],
+            stages: stages, variables: variables, hint: command.body["hint"],
             batchSize: try cursorOptions.count("batchSize"), collation: given,
             allowsDiskUse: command.body.flag("allowDiskUse") ?? true)
         let collation = try given.flatMap { (given) throws(QueryError) in try Collation.parse(given) }
@@ -57,7 +59,7 @@ extension Router {
             }
         } else if let report = pipeline.report {
             cursor = try self.cursor(
-                over: try await documents(of: report, inDatabase: command.database),
+                over: try await documents(of: report, inDatabase: command.database, context),
                 namespace: "\(command.database).$cmd.aggregate",
                 executor: pipeline.isEmpty ? nil : MergeExecution(pipeline), database: command.database)
         } else {

@@ -15,7 +15,7 @@ extension Router {
         }
         var query = try FindArguments(command.body)
         let context = command.context
-        query.variables = try await values(of: query.variables, context)
+        query.variables = try await variables(of: command)
         try query.checkTailing()
         if let view = try await view(namespace, context) {
             return try await find(query, over: view, context)

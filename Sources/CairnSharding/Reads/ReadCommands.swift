@@ -1,10 +1,11 @@
+import CairnSecurity
 import CairnQuery
 
 // A field that Cairn cannot obey is declared all the same: the command that meets it says so, which is more use than
 // "unknown". That holds for all declarations; their fields are those that MongoDB 8 documents.
 extension RoutedCommand {
     /// The commands that find documents.
-    static let reads: [RoutedCommand] = [
+    package static let reads: [RoutedCommand] = [
         RoutedCommand(
             CommandSpecification(
                 [
@@ -32,7 +33,7 @@ extension RoutedCommand {
                     CommandField("collation", .object), CommandField("let", .object),
                     CommandField("bypassDocumentValidation", .flag), CommandField("allowPartialResults", .flag),
                 ],
-                help: "runs a pipeline", effect: .reads, access: .collection([.find]),
+                help: "runs a pipeline", effect: .reads, access: .aggregating,
                 traits: [.stable, .transactional, .readsViews, .planned], timeLimit: .none, tally: .cursor),
             shortWay: .aggregate
         ) { (router, command) throws(QueryError) in try await router.aggregate(command) },
@@ -58,7 +59,7 @@ extension RoutedCommand {
         RoutedCommand(
             CommandSpecification(
                 [CommandField("explain", .object), CommandField("verbosity", .string)],
-                help: "says how a command would be carried out", effect: .reads, access: .collection([.find]),
+                help: "says how a command would be carried out", effect: .reads, access: .explaining,
                 traits: [.stable, .readsViews], timeLimit: .none, subject: .innerCommand)
         ) { (router, command) throws(QueryError) in try await router.explain(command) },
         RoutedCommand(

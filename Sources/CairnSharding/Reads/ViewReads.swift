@@ -93,6 +93,7 @@ extension Router {
         var arguments = arguments
         arguments.stages = view.pipeline + arguments.stages
         arguments.collation = view.collation
+        arguments.variables = Self.adding(rolesOf: context.account, to: arguments.variables)
         let pipeline = try await parse(arguments, try Collation.parse(view.collation), context)
         guard view.collection.collection != ResolvedView.systemViews else {
             return try cursor(

@@ -1,3 +1,4 @@
+import CairnSecurity
 import CairnBSON
 import CairnQuery
 
@@ -13,12 +14,12 @@ extension Router {
                 of: namespace, storageScale: scale, count: count, latency: latency, context)
         case .indexStatistics: return try await indexUses(of: namespace, context)
         case .planCacheStatistics: return try await rememberedPlans(of: namespace, context)
-        case .sessions(isLocal: false):
+        case .sessions(isLocal: false, let ofAllUsers):
             guard namespace.description == "config.system.sessions" else {
                 throw QueryError(
                     .invalidNamespace, "$listSessions may only be run against config.system.sessions")
             }
-            return await reports?.sessions() ?? []
+            return Self.shown(await reports?.sessions(), ofAllUsers, context)
         case .sessions:
             throw QueryError(
                 .invalidNamespace,
@@ -38,19 +39,28 @@ extension Router {
     }
 
     /// Of a stage in the pipeline of a database: `{aggregate: 1}`.
-    func documents(of report: PipelineReport, inDatabase database: String) async throws(QueryError) -> [Document] {
+    func documents(of report: PipelineReport, inDatabase database: String, _ context: CommandContext)
+        async throws(QueryError) -> [Document]
+    {
         switch report {
-        case .collectionStatistics, .indexStatistics, .planCacheStatistics, .sessions(isLocal: false):
+        case .collectionStatistics, .indexStatistics, .planCacheStatistics, .sessions(isLocal: false, _):
             throw QueryError(
                 .invalidNamespace, "{aggregate: 1} is not valid for '\(report.stageName)'; a collection is required.")
-        case .sessions: return await reports?.sessions() ?? []
-        case .currentOperations(let idleConnections, let idleCursors):
+        case .sessions(_, let ofAllUsers): return Self.shown(await reports?.sessions(), ofAllUsers, context)
+        case .currentOperations(let idleConnections, let idleCursors, let ofAllUsers):
             guard database == "admin" else {
                 throw QueryError(
                     .invalidNamespace, "$currentOp must be run against the 'admin' database with {aggregate: 1}")
             }
-            return await reports?.currentOperations(idleConnections: idleConnections, idleCursors: idleCursors) ?? []
+            let all = await reports?.currentOperations(idleConnections: idleConnections, idleCursors: idleCursors)
+            return Self.shown(all, ofAllUsers, context)
         }
+    }
+
+    /// A user is shown its own operations and sessions, unless it has asked for all.
+    private static func shown(_ all: [Document]?, _ ofAllUsers: Bool, _ context: CommandContext) -> [Document] {
+        guard !ofAllUsers, let own = context.account.map({ [$0.name].value(.user) }) else { return all ?? [] }
+        return (all ?? []).filter { $0["effectiveUsers"] == own }
     }
 
     /// `$indexStats`: for each index and group how often its replicas went by the index, with the name of the one that

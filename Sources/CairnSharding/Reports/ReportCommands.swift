@@ -1,8 +1,9 @@
+import CairnSecurity
 import CairnQuery
 
 extension RoutedCommand {
     /// The commands that measure and check what is stored.
-    static let reports: [RoutedCommand] = [
+    package static let reports: [RoutedCommand] = [
         RoutedCommand(
             CommandSpecification(
                 [
@@ -25,7 +26,7 @@ extension RoutedCommand {
                     CommandField("min", .object), CommandField("max", .object), CommandField("estimate", .flag),
                 ],
                 aliases: ["datasize"], help: "the size of a collection's documents, or of those between two keys",
-                effect: .reads, access: .collection([.find]), timeLimit: .none)
+                effect: .reads, access: .fullName([.find]), timeLimit: .none)
         ) { (router, command) throws(QueryError) in try await router.dataSize(command) },
         RoutedCommand(
             CommandSpecification(

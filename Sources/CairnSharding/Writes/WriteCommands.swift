@@ -1,15 +1,16 @@
+import CairnSecurity
 import CairnQuery
 
 extension RoutedCommand {
     /// The commands that change documents.
-    static let writes: [RoutedCommand] = [
+    package static let writes: [RoutedCommand] = [
         RoutedCommand(
             CommandSpecification(
                 [
                     CommandField("insert", .collection), CommandField("documents", .array),
                     CommandField("ordered", .flag),
                 ] + CommandField.ofWrites,
-                help: "inserts documents", effect: .writes, access: .collection([.insert]),
+                help: "inserts documents", effect: .writes, access: .inserting,
                 traits: [.stable, .transactional], statementsField: "documents", kind: .insert, tally: .inserted),
             shortWay: .insert
         ) { (router, command) throws(QueryError) in try await router.insert(command) },
@@ -26,7 +27,7 @@ extension RoutedCommand {
                             CommandField("sort", .object),
                         ])), CommandField("ordered", .flag), CommandField("let", .object),
                 ] + CommandField.ofWrites,
-                help: "updates documents", effect: .writes, access: .collection([.update]),
+                help: "updates documents", effect: .writes, access: .updating,
                 traits: [.stable, .transactional, .planned], statementsField: "updates", kind: .update, tally: .modified
             ), shortWay: .update
         ) { (router, command) throws(QueryError) in try await router.update(command) },
@@ -54,7 +55,7 @@ extension RoutedCommand {
                     CommandField("let", .object),
                 ] + CommandField.ofWrites,
                 aliases: ["findandmodify"], help: "changes one document and returns it", effect: .writes,
-                access: .collection([.find, .update]), traits: [.stable, .transactional, .planned],
+                access: .findingAndModifying, traits: [.stable, .transactional, .planned],
                 tally: .lastErrorObject)
         ) { (router, command) throws(QueryError) in try await router.findAndModify(command) },
         RoutedCommand(
@@ -65,7 +66,7 @@ extension RoutedCommand {
                     CommandField("cursor", .object),
                 ] + CommandField.ofWrites,
                 help: "inserts, updates and deletes documents in several collections", effect: .writes,
-                access: .collection([.insert, .update, .remove]), traits: [.stable, .transactional, .adminOnly],
+                access: .writingInBulk, traits: [.stable, .transactional, .adminOnly],
                 timeLimit: .none, statementsField: "ops", tally: .bulkCounts)
         ) { (router, command) throws(QueryError) in try await router.bulkWrite(command) },
     ]

@@ -10,6 +10,7 @@ import socket
 import subprocess
 import time
 
+from faults import closing
 from faults.wire import ask
 
 START_SECONDS = 60
@@ -79,9 +80,10 @@ class Node:
 class Cluster:
     """The nodes of a run. `wiring` decides where they listen and how the network between them is broken."""
 
-    def __init__(self, root, binary, folder, size, wiring, environment=None):
+    def __init__(self, root, binary, folder, size, wiring, environment=None, is_closed=False):
         self.root, self.binary, self.folder, self.size, self.wiring = root, binary, folder, size, wiring
         self.environment = {**ENVIRONMENT, **os.environ, **(environment or {})}
+        self.secrets = closing.Secrets(binary, folder / "certs") if is_closed else None
         self.nodes, self.gone = {}, []
         self.unexpected = []  # (moment, node, how it ended)
         # The node whose disk goes wrong, if one does.
@@ -100,6 +102,8 @@ class Cluster:
             self.start_node(number, wait=False)
         for number in self.nodes:
             self.wait_until_listening(number)
+        if self.secrets:
+            self.secrets.add_users(self.nodes[1].client, tuple(self.wiring.prefix(1)))
         self.wait_for_leaders(60)
 
     def add(self, number):
@@ -155,11 +159,13 @@ class Cluster:
         words.append("--enable-test-commands")
         if node.config:
             words += ["--config", str(node.config), "--node", str(number)]
+        closed = self.secrets.settings(node.client.split(":")[0]) if self.secrets else {}
         with open(node.log, "a") as log:
             log.write(f"--- start at {time.strftime('%H:%M:%S')}\n")
             log.flush()
             node.process = subprocess.Popen(
-                words, env={**self.environment, **node.environment}, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                words, env={**self.environment, **closed, **node.environment},
+                stdin=subprocess.DEVNULL, stdout=log, stderr=log,
                 start_new_session=True, preexec_fn=die_with_parent)
         node.is_paused = False
         if wait:
@@ -263,7 +269,7 @@ class Cluster:
 
     @property
     def uri(self):
-        return f"mongodb://{','.join(node.client for node in self.nodes.values())}/"
+        return closing.uri(",".join(node.client for node in self.nodes.values()))
 
     def status(self, number, seconds=1.0):
         """What a node says of itself; None if it says nothing."""
@@ -308,7 +314,8 @@ class Cluster:
         raise Trouble(f"after {seconds} s these groups have no leader: {without or 'all'}")
 
     def tool(self, *words, seconds=120):
-        """Runs the executable's own tools; its exit code and what it printed."""
+        """Runs a subcommand whose last word is a node's address; its exit code and what it printed."""
+        words = (*words[:-1], closing.uri(words[-1]))
         try:
             done = subprocess.run([str(self.binary), *map(str, words)], text=True, stdout=subprocess.PIPE,
                                   stderr=subprocess.STDOUT, timeout=seconds, preexec_fn=die_with_parent)

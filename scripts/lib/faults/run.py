@@ -143,7 +143,7 @@ class Sampler(threading.Thread):
 class Run:
     """Makes a cluster, breaks it, judges it, and removes it, whatever happens."""
 
-    def __init__(self, root, what, seed, minutes, nodes, workload_names, say, keep=False, defects=None):
+    def __init__(self, root, what, seed, minutes, nodes, workload_names, say, keep=False, defects=None, is_closed=False):
         self.keep, self.say = keep, say
         self.faults = chosen(what, nodes)
         self.each_once = what == "all"
@@ -155,6 +155,8 @@ class Run:
             command += f" --workloads {','.join(workload_names)}"
         if defects:
             command += f" --defect {defects}"
+        if is_closed:
+            command += " --secure"
         binary = pathlib.Path(os.environ["CAIRN_BINARY"]).absolute()
         version = subprocess.run([binary, "--version"], text=True, capture_output=True, check=True).stdout.strip()
         self.parent = pathlib.Path(os.environ.get("CAIRN_FAULTS_DIR", root / ".cairn-faults")).resolve()
@@ -162,7 +164,7 @@ class Run:
         unmount_leftovers(self.parent)
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix=f"run-{os.getpid()}-", dir=self.parent))
         wiring = Namespaces() if Namespaces.are_possible() else Loopback()
-        self.cluster = Cluster(root, binary, self.folder, nodes, wiring, {"CAIRN_DEFECT": defects} if defects else None)
+        self.cluster = Cluster(root, binary, self.folder, nodes, wiring, {"CAIRN_DEFECT": defects} if defects else None, is_closed)
         self.outcome = Outcome(command, what, seed, nodes, minutes, wiring.name, version, defects, folder=self.folder)
         self.workers = self.sampler = None
         self.baseline, self.mended = {}, 0.0

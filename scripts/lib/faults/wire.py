@@ -1,13 +1,24 @@
 """Commands without a driver: one at a time on a connection, sent when one likes, and answered when the node can."""
 
 import contextlib
+import functools
 import socket
+import ssl
 import struct
 import time
 
 import bson
 
+from faults import closing
+
 OP_MSG = 2013
+
+
+@functools.cache
+def tls(folder):
+    context = ssl.create_default_context(cafile=folder / "ca.pem")
+    context.load_cert_chain(folder / f"client-{closing.OWNER}.pem")
+    return context
 
 
 class Connection:
@@ -17,6 +28,12 @@ class Connection:
         host, port = address.split(":")
         self.address, self.received = address, b""
         self.socket = socket.create_connection((host, int(port)), timeout=seconds)
+        if folder := closing.certificates():
+            self.socket = tls(folder).wrap_socket(self.socket, server_hostname=host)
+            self.send({"authenticate": 1, "mechanism": "MONGODB-X509"}, "$external")
+            if not (reply := self.receive(time.monotonic() + seconds)) or not reply["ok"]:
+                self.close()
+                raise ConnectionError(f"{address} does not let the rig in: {reply}")
 
     def fileno(self):
         return self.socket.fileno()

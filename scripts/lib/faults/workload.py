@@ -8,6 +8,7 @@ import time
 from pymongo import MongoClient
 from pymongo.errors import BulkWriteError, OperationFailure, PyMongoError, ServerSelectionTimeoutError
 
+from faults import closing
 from faults.history import FAILED, OK, UNKNOWN, Operation, now
 
 REGISTRY = {}
@@ -53,9 +54,9 @@ class Client:
         options = {**TIMEOUTS, "retryWrites": self.retries, "retryReads": self.retries}
         if self.is_direct:
             address = addresses[self.place % len(addresses)]
-            self.driver = MongoClient(f"mongodb://{address}/?directConnection=true", **options)
+            self.driver = MongoClient(closing.uri(address, "directConnection=true"), **options)
         else:
-            self.driver = MongoClient(f"mongodb://{','.join(addresses)}/", **options)
+            self.driver = MongoClient(closing.uri(",".join(addresses)), **options)
 
     @property
     def db(self):

@@ -1,0 +1,64 @@
+import CairnBSON
+
+/// All privileges of a user, arranged so that a check looks at no more than three of them.
+package struct Rights: Sendable {
+    package let privileges: [Privilege]
+    private var everything: Actions = []
+    private var cluster: Actions = []
+    private var databases: Actions = []
+    private var named: [Resource: Actions] = [:]
+
+    init(_ privileges: [Privilege]) {
+        self.privileges = privileges.merged
+        for privilege in self.privileges {
+            let actions = privilege.actions.contains([.anyAction]) ? .all : privilege.actions
+            switch privilege.resource {
+            case .everything: everything = actions
+            case .cluster: cluster = actions
+            case .databases: databases = actions
+            case .database, .collections, .collection: named[privilege.resource] = actions
+            }
+        }
+    }
+
+    package func allow(onCluster wanted: Actions) -> Bool { (everything + cluster).contains(wanted) }
+
+    /// Whether they hold for every database, which is what it takes to grant something that reaches beyond one.
+    package func allow(onAllDatabases wanted: Actions) -> Bool { (everything + databases).contains(wanted) }
+
+    package func allow(_ wanted: Actions, on database: BSONString) -> Bool { actions(on: database).contains(wanted) }
+
+    package func allow(_ wanted: Actions, on database: BSONString, _ collection: BSONString) -> Bool {
+        var held = Self.isOrdinary(collection, in: database) ? actions(on: database) : everything
+        if held.contains(wanted) { return true }
+        held = held + (named[.collection(database: database, collection)] ?? [])
+        return (held + (named[.collections(collection)] ?? [])).contains(wanted)
+    }
+
+    /// Whether anything is allowed in the database, so that its name is no secret.
+    package func touch(_ database: BSONString) -> Bool {
+        !actions(on: database).isEmpty
+            || named.keys.contains { $0.database == nil || $0.database == database }
+    }
+
+    /// Whether anything is allowed on the collection.
+    package func touch(_ database: BSONString, _ collection: BSONString) -> Bool {
+        !(Self.isOrdinary(collection, in: database) ? actions(on: database) : everything).isEmpty
+            || named[.collection(database: database, collection)] != nil || named[.collections(collection)] != nil
+    }
+
+    /// Whether they have each of the other's privileges, on the same resource.
+    func include(_ other: Rights) -> Bool {
+        everything.contains(other.everything) && cluster.contains(other.cluster) && databases.contains(other.databases)
+            && other.named.allSatisfy { named[$0.key]?.contains($0.value) == true }
+    }
+
+    private func actions(on database: BSONString) -> Actions {
+        let common = database == "config" || database == "local" ? everything : everything + databases
+        return named.isEmpty ? common : common + (named[.database(database)] ?? [])
+    }
+
+    private static func isOrdinary(_ collection: BSONString, in database: BSONString) -> Bool {
+        !collection.hasPrefix("system.") && !(database == "local" && collection.hasPrefix("replset."))
+    }
+}

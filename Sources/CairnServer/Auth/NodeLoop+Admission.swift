@@ -1,0 +1,81 @@
+import CairnBSON
+import CairnQuery
+import CairnSecurity
+import CairnSharding
+import NIOCore
+
+// What ``NodeLoop/admit(_:as:checked:on:)`` asks about who is calling.
+extension NodeLoop {
+    /// The user whose rights bound what a connection does; nil where nothing does.
+    func heldAccount(on connection: ClientConnection) -> Account? {
+        shared.users.mode == .off ? nil : connection.login.account
+    }
+
+    /// - Throws: code 13 for a stranger, unless the command is for anyone.
+    func requireLogin(for command: Command, _ request: ClientRequest, on connection: ClientConnection)
+        throws(QueryError)
+    {
+        guard connection.login.account == nil else { return }
+        if case .anyone = command.specification.access { return }
+        // The command asks once more, of the directory that it changes.
+        if command.name == DirectoryCommand.Verb.createUser.rawValue, request.database == "admin",
+            mayMakeFirstUser(on: connection, in: shared.users.directory)
+        {
+            return
+        }
+        throw QueryError(.unauthorized, "Command \(command.name) requires authentication")
+    }
+
+    func mayMakeFirstUser(on connection: ClientConnection, in directory: Directory) -> Bool {
+        directory.users.isEmpty && connection.channel.isLocal
+    }
+
+    /// - Throws: code 13 when the user lacks a right, and 6 when the node cannot know.
+    func authorize(_ request: ClientRequest, as command: Command, by account: Account) throws(QueryError) {
+        guard command.isGranted(request, to: account) else {
+            throw QueryError(
+                .unauthorized,
+                "not authorized on \(request.database) to execute command \(command.name) as \(account.name)")
+        }
+        // A node's own commands go on, because they show what is wrong.
+        guard shared.users.isOutdated.load(ordering: .relaxed) else { return }
+        if case .local = command.action { return }
+        throw QueryError(.hostUnreachable, "this node cannot reach the meta group, which says what users may do")
+    }
+
+    /// Ends the connections of strangers who say nothing, about once a second.
+    ///
+    /// A driver's monitor never logs in, and asks for `hello` every ten seconds. So a stranger may stay while it
+    /// completes messages, unless the node is short of connections for users.
+    func dismissStrangers() {
+        let now = NIODeadline.now()
+        let isCrowded = shared.connectionCount.open * 10 >= shared.configuration.connectionsMax * 9
+        var dismissed = 0
+        for connection in sessions.connections.values where connection.login.account == nil {
+            // A `hello` that waits for news is a message too.
+            let isSpeaking =
+                connection.isAnswering && connection.isWritable
+                || connection.login.seen?.answers != connection.answerCount
+            guard let seen = connection.login.seen, isCrowded || !isSpeaking else {
+                connection.login.seen = (connection.answerCount, now)
+                continue
+            }
+            guard now - seen.at >= .seconds(isCrowded ? 2 : seen.answers == 0 ? 10 : 300) else { continue }
+            connection.channel.close(promise: nil)
+            // To close costs a system call, and the next second is soon enough.
+            dismissed += 1
+            if dismissed == 500 { break }
+        }
+        guard dismissed > 0 else { return }
+        shared.logger.notice("connections that did not log in were ended", metadata: ["count": "\(dismissed)"])
+    }
+}
+
+extension Command {
+    func isGranted(_ request: ClientRequest, to account: Account) -> Bool {
+        specification.access.isGranted(
+            Demand(
+                by: account, database: BSONString(request.database), body: request.body,
+                sequences: request.sequences.map { ($0.name, $0.documents) }))
+    }
+}

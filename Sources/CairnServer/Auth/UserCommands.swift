@@ -1,0 +1,96 @@
+import CairnBSON
+import CairnQuery
+import CairnSecurity
+import CairnSharding
+
+/// The commands that make, change, list and drop users and roles.
+enum UserCommands {
+    static var all: [Command] {
+        let roles = CommandField("roles", .array)
+        let privileges = CommandField("privileges", .array)
+        let restrictions = CommandField("authenticationRestrictions", .array)
+        let user = [
+            CommandField("pwd", .string), roles, CommandField("customData", .object), restrictions,
+            CommandField("mechanisms", .array), CommandField("digestPassword", .flag),
+        ]
+        let shown = [CommandField("showPrivileges", .flag), CommandField("showAuthenticationRestrictions", .flag)]
+        return [
+            change(.createUser, user, "makes a user"),
+            change(.updateUser, user, "changes a user's password, roles or data"),
+            change(.dropUser, [], "drops a user"),
+            change(.dropAllUsersFromDatabase, [], "drops the users of a database"),
+            change(.grantRolesToUser, [roles], "gives a user more roles"),
+            change(.revokeRolesFromUser, [roles], "takes roles from a user"),
+            change(.createRole, [privileges, roles, restrictions], "makes a role"),
+            change(.updateRole, [privileges, roles, restrictions], "replaces a role's privileges or roles"),
+            change(.dropRole, [], "drops a role, and takes it from all who have it"),
+            change(.dropAllRolesFromDatabase, [], "drops the roles of a database"),
+            change(.grantRolesToRole, [roles], "lets a role inherit from more roles"),
+            change(.revokeRolesFromRole, [roles], "takes inherited roles from a role"),
+            change(.grantPrivilegesToRole, [privileges], "gives a role more privileges"),
+            change(.revokePrivilegesFromRole, [privileges], "takes privileges from a role"),
+            query(
+                .user, "lists users",
+                [CommandField("usersInfo")] + shown + [
+                    CommandField("showCredentials", .flag), CommandField("showCustomData", .flag),
+                    CommandField("filter", .object),
+                ]),
+            query(
+                .role, "lists roles", [CommandField("rolesInfo")] + shown + [CommandField("showBuiltinRoles", .flag)]),
+        ]
+    }
+
+    private static func change(_ verb: DirectoryCommand.Verb, _ fields: [CommandField], _ help: String) -> Command {
+        let access = Access.rule { demand in
+            // One that cannot be read does nothing, and its answer says what is wrong with it.
+            (try? DirectoryCommand(verb, demand.body, in: demand.database))?.isGranted(to: demand.account) ?? true
+        }
+        let isSecret = fields.contains { $0.name == "pwd" }
+        return .local(
+            CommandSpecification(
+                [CommandField(verb.rawValue)] + fields, help: help, effect: .administers, access: access,
+                traits: isSecret ? [.secret] : [])
+        ) { invocation, node in try await carryOut(verb, invocation, node) }
+    }
+
+    private static func carryOut(
+        _ verb: DirectoryCommand.Verb, _ invocation: Invocation, _ node: isolated NodeLoop
+    ) async throws -> Document {
+        if invocation.database != "$external" { try Namespace.check(database: invocation.database) }
+        let connection = invocation.connection
+        let isFirst = node.shared.users.mode == .require && connection.login.account == nil
+        let (body, database) = (invocation.body, BSONString(invocation.database))
+        let iterations = node.shared.configuration.passwordIterations
+        let command = try await LargeMessages.apart {
+            Result {
+                var command = try DirectoryCommand(verb, body, in: database)
+                try command.derive(iterations: iterations, random: NodeLoop.randomBytes)
+                return command
+            }
+        }.get()
+        let before = try await node.changeUsers { (directory) throws(QueryError) in
+            // The caller may have lost the right while it waited.
+            let isGranted =
+                isFirst
+                ? node.mayMakeFirstUser(on: connection, in: directory)
+                : node.heldAccount(on: connection).map(command.isGranted) ?? (node.shared.users.mode != .require)
+            guard isGranted else {
+                throw QueryError(.unauthorized, "not authorized on \(database) to execute command \(verb)")
+            }
+            return try command.change(of: directory, random: NodeLoop.randomBytes)
+        }
+        return command.count(in: before).map { ["n": .int32(Int32($0)), "ok": 1.0] } ?? ["ok": 1.0]
+    }
+
+    private static func query(_ kind: Name.Kind, _ help: String, _ fields: [CommandField]) -> Command {
+        let access = Access.rule { demand in
+            (try? DirectoryQuery(kind, demand.body, in: demand.database))?.isGranted(to: demand.account) ?? true
+        }
+        return .local(CommandSpecification(fields, help: help, effect: .reads, access: access)) { invocation, node in
+            let query = try DirectoryQuery(kind, invocation.body, in: BSONString(invocation.database))
+            if let failure = await node.readUsers(isUrgent: false) { throw failure }
+            let directory = node.shared.users.directory
+            return try await LargeMessages.apart { Result { try query.reply(from: directory) } }.get()
+        }
+    }
+}

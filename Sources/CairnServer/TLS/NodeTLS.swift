@@ -1,0 +1,116 @@
+import CairnCertificates
+import CairnClient
+import Foundation
+import Logging
+import NIOCore
+import NIOSSL
+import Synchronization
+
+/// A node's TLS: what its files hold now, and who is connected with which certificate.
+final class NodeTLS: Sendable {
+    private static let lookInterval = Duration.seconds(2)
+    private static let warningDays = 30
+
+    private struct State {
+        var sources: TLSSources?
+        var material: TLSMaterial?
+        var connections: [ObjectIdentifier: (channel: any Channel, certificate: CertificateFacts)] = [:]
+    }
+
+    private let configuration: NodeConfiguration
+    private let logger: Logger
+    private let state = Mutex(State())
+
+    init(_ configuration: NodeConfiguration, logger: Logger) {
+        self.configuration = configuration
+        self.logger = logger
+    }
+
+    var isUsed: Bool { configuration.tls != .off || configuration.peerMode != .off }
+    var material: TLSMaterial? { state.withLock { $0.material } }
+
+    /// Reads the files. New connections use what they hold, and those of a revoked certificate end.
+    ///
+    /// - Throws: when the files are of no use. The node then goes on with what it had.
+    func load() throws(ConfigurationError) {
+        guard isUsed else { return }
+        let sources = try TLSSources(configuration.tlsFiles)
+        guard sources != state.withLock({ $0.sources }) else { return }
+        let material = try TLSMaterial(sources, for: configuration)
+        let (isFirst, revoked) = state.withLock { state in
+            defer { (state.sources, state.material) = (sources, material) }
+            return (
+                state.material == nil,
+                state.connections.values.filter { material.revoked.contains($0.certificate.serialNumber) }
+            )
+        }
+        for (channel, _) in revoked { channel.close(promise: nil) }
+        if !isFirst { logger.notice("the files for TLS were read anew") }
+    }
+
+    /// Reads the files whenever they change, and warns of a certificate's end once a day, until the task is cancelled.
+    func watch() async {
+        var (lastProblem, lastWarning): (String?, String?) = (nil, nil)
+        while isUsed, !Task.isCancelled {
+            let warning = warning
+            if let warning, warning != lastWarning { logger.warning("\(warning)") }
+            lastWarning = warning
+            try? await Task.sleep(for: Self.lookInterval)
+            let problem = await reload().map { "\($0)" }
+            if let problem, problem != lastProblem {
+                logger.error("the files for TLS have changed and are not taken", metadata: ["reason": "\(problem)"])
+            }
+            lastProblem = problem
+        }
+    }
+
+    /// ``load()`` on another thread.
+    func reload() async -> ConfigurationError? {
+        await LargeMessages.apart { [self] in
+            do throws(ConfigurationError) { try load() } catch { return error }
+            return nil
+        }
+    }
+
+    /// Nil unless the certificate ends soon.
+    var warning: String? {
+        guard let ends = material?.ends else { return nil }
+        let days = Int((ends.timeIntervalSinceNow / 86_400).rounded(.up))
+        guard days <= Self.warningDays else { return nil }
+        return
+            "the certificate of this node \(days > 0 ? "ends in \(days) days" : "has ended"): \(ends.ISO8601Format())"
+    }
+
+    /// The certificate that the other end of a connection has shown.
+    func certificate(of channel: any Channel) -> CertificateFacts? {
+        state.withLock { $0.connections[ObjectIdentifier(channel)]?.certificate }
+    }
+
+    /// For a connection to a peer; nil where those are in the clear.
+    var forCallingPeers: Connector.TLS? {
+        guard configuration.peerMode == .prefer || configuration.peerMode == .require else { return nil }
+        guard let context = material?.forPeers?.calling else {
+            preconditionFailure("a peer is called before TLS is loaded")
+        }
+        return Connector.TLS(context) { [self] in try admit($0, on: $1, asNode: true) }
+    }
+
+    /// Looks at what TLS does not: revocation, and whether a peer's certificate is a node's.
+    func admit(_ shown: NIOSSLCertificate?, on channel: any Channel, asNode: Bool) throws {
+        let certificate = try shown.map { try CertificateFacts(der: try $0.toDERBytes()) }
+        let id = ObjectIdentifier(channel)
+        try state.withLock { state in
+            guard let material = state.material else { preconditionFailure("a handshake before TLS is loaded") }
+            if asNode, !material.hasSharedKey, material.own.map({ certificate?.isOfNode(beside: $0) == true }) != true {
+                throw CertificateError("\(certificate?.subject.debugDescription ?? "it") is no node of this cluster")
+            }
+            guard let certificate else { return }
+            guard !material.revoked.contains(certificate.serialNumber) else {
+                throw CertificateError("the certificate of \(certificate.subject.debugDescription) is revoked")
+            }
+            state.connections[id] = (channel, certificate)
+        }
+        guard certificate != nil else { return }
+        channel.closeFuture.whenComplete { [self] _ in state.withLock { $0.connections[id] = nil } }
+    }
+}

@@ -1,0 +1,124 @@
+import CairnClient
+import CairnSecurity
+import Logging
+import NIOCore
+import NIOSSL
+import OrderedCollections
+import Synchronization
+
+/// What stands in front of one port: it tells TLS from the clear by the first bytes, and lets in what the mode allows.
+final class TLSDoor: Sendable {
+    enum Port {
+        case client, peer, http
+    }
+
+    private static let handshakeTime = TimeAmount.seconds(10)
+    /// Connections that have not shown who they are. One more ends the oldest, so strangers cannot use up the node's
+    /// descriptors, and cannot keep out a peer whose handshake is quick. The client port has a limit of its own.
+    private static let pendingMax = 256
+
+    private let port: Port
+    private let mode: TLSMode
+    private let tls: NodeTLS
+    private let logger: Logger
+    private let pending = Mutex<OrderedDictionary<ObjectIdentifier, any Channel>>([:])
+    private let loggedAt = Atomic<UInt64>(0)
+
+    /// Nil where the port has no TLS.
+    init?(_ port: Port, _ shared: NodeShared) {
+        mode = port == .peer ? shared.configuration.peerMode : shared.configuration.tls
+        guard mode != .off else { return nil }
+        (self.port, tls, logger) = (port, shared.tls, shared.logger)
+    }
+
+    /// To be called before the channel gets its other handlers.
+    func protect(_ channel: any Channel) throws {
+        try channel.pipeline.syncOperations.addHandler(FirstBytes(self))
+        guard port != .client else { return }
+        let oldest = pending.withLock { pending in
+            pending[ObjectIdentifier(channel)] = channel
+            return pending.count > Self.pendingMax ? pending.removeFirst().value : nil
+        }
+        oldest?.close(promise: nil)
+        channel.closeFuture.whenComplete { [self] _ in settle(channel) }
+    }
+
+    private func settle(_ channel: any Channel) { pending.withLock { $0[ObjectIdentifier(channel)] = nil } }
+
+    /// One line a second at most, however many knock.
+    private func log(refusal reason: String, of remote: SocketAddress?) {
+        let second = LoopClock.monotonicNanoseconds / 1_000_000_000
+        guard loggedAt.exchange(second, ordering: .relaxed) != second else { return }
+        logger.warning(
+            "a connection was refused",
+            metadata: ["port": "\(port)", "from": "\(remote.map { "\($0)" } ?? "unknown")", "reason": "\(reason)"])
+    }
+
+    /// The node's page may be read in the clear from its own machine, where nobody can listen in.
+    private func takesClear(from channel: any Channel) -> Bool { mode != .require || port == .http && channel.isLocal }
+
+    private func beginTLS(behind context: ChannelHandlerContext) throws {
+        let (channel, remote) = (context.channel, context.remoteAddress)
+        guard let material = tls.material,
+            let secrets = port == .peer ? material.forPeers?.accepting : material.forClients
+        else { preconditionFailure("a port is open before TLS is loaded") }
+        let handshake = Handshake(timeout: Self.handshakeTime) { [self] in
+            try tls.admit($0, on: channel, asNode: port == .peer)
+        } completion: { [self] failure in
+            if let failure { log(refusal: "TLS: \(failure)", of: remote) } else { settle(channel) }
+        }
+        try context.pipeline.syncOperations.addHandlers(
+            [NIOSSLServerHandler(context: secrets), handshake], position: .after(context.handler))
+    }
+
+    private final class FirstBytes: ChannelInboundHandler, RemovableChannelHandler {
+        typealias InboundIn = ByteBuffer
+
+        private let door: TLSDoor
+        private var bytes = ByteBuffer()
+        private var timer: Scheduled<Void>?
+        private var isRefused = false
+
+        init(_ door: TLSDoor) { self.door = door }
+
+        func handlerAdded(context: ChannelHandlerContext) {
+            guard door.mode == .require else { return }
+            timer = context.eventLoop.assumeIsolated().scheduleTask(in: TLSDoor.handshakeTime) {
+                context.close(promise: nil)
+            }
+        }
+
+        func handlerRemoved(context: ChannelHandlerContext) { timer.take()?.cancel() }
+
+        func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+            guard !isRefused else { return }
+            bytes.writeImmutableBuffer(unwrapInboundIn(data))
+            // A record of the handshake, in a version 3.x, with a ClientHello (RFC 8446, 5.1 and 4).
+            let first = Array(bytes.readableBytesView.prefix(6))
+            guard first.count == 6 || first.first != 22 else { return }
+            do {
+                if first.count == 6, first[0] == 22, first[1] == 3, (1...4).contains(first[2]), first[5] == 1 {
+                    try door.beginTLS(behind: context)
+                } else if door.takesClear(from: context.channel) {
+                    door.settle(context.channel)
+                } else {
+                    throw Handshake.Failure("it does not speak TLS, which this node requires")
+                }
+            } catch {
+                isRefused = true
+                door.log(refusal: "\(error)", of: context.remoteAddress)
+                return context.close(promise: nil)
+            }
+            context.fireChannelRead(NIOAny(bytes))
+            context.pipeline.syncOperations.removeHandler(context: context, promise: nil)
+        }
+    }
+}
+
+extension Channel {
+    var clientAddress: IPAddress? { remoteAddress?.ipAddress.flatMap(IPAddress.init) }
+    var serverAddress: IPAddress? { localAddress?.ipAddress.flatMap(IPAddress.init) }
+
+    /// Whether the other end runs on this machine.
+    var isLocal: Bool { clientAddress.map { $0.isLoopback || $0 == serverAddress } ?? false }
+}
