@@ -273,3 +273,15 @@ let package = Package(
     ],
     swiftLanguageModes: [.v6]
 )
+
+// libFuzzer brings the `main` of this one, so it links only as `scripts/test fuzz` builds it.
+if Context.environment["CAIRN_FOR_FUZZING"] == "1" {
+    package.targets.append(
+        .executableTarget(
+            name: "fuzzer",
+            dependencies: [
+                "CairnBSON", "CairnFiles", "CairnProtocol", "CairnQuery", "CairnRaft", "CairnReplication",
+                "CairnSecurity", "CairnSimulator", "CairnStorage", "CairnWire",
+            ],
+            path: "Tests/Fuzzer", swiftSettings: testSettings + [.unsafeFlags(["-parse-as-library"])]))
+}

@@ -17,7 +17,7 @@ import ServiceLifecycle
 /// and closes its tablets.
 public final class Node: Service {
     let shared: NodeShared
-    let barrier = PeerBarrier()
+    let barrier: PeerBarrier
     let loops: [NodeLoop]
     private let eventLoops: MultiThreadedEventLoopGroup
     private let deputy: Deputy
@@ -29,6 +29,7 @@ public final class Node: Service {
             configuration: configuration, layout: configuration.layout, arguments: arguments, logger: logger)
         eventLoops = MultiThreadedEventLoopGroup(
             numberOfThreads: configuration.eventLoops, metricsDelegate: turnObserver)
+        barrier = PeerBarrier(standing: shared.standing)
         deputy = Deputy()
         let shared = shared
         loops = eventLoops.makeIterator().enumerated().map { NodeLoop(eventLoop: $1, index: $0, shared: shared) }
@@ -40,6 +41,7 @@ public final class Node: Service {
     public func run() async throws {
         let configuration = shared.configuration
         FreedMemory.limitHeaps()
+        if configuration.hasSecrets { CoreFiles.forbid() }
         let files = FileDescriptorLimit.raise()
         // Two a tablet, a few for tables that are read, and one a connection.
         let wanted = 4 * (configuration.dataGroups + 1) + configuration.connectionsMax + 100
@@ -54,10 +56,10 @@ public final class Node: Service {
                 metadata: ["defects": "\(configuration.defects.list.map(\.rawValue).joined(separator: ","))"])
         }
         if let warning = configuration.exposure { shared.logger.warning("\(warning)") }
+        try shared.audit?.open()
         try shared.tls.load()
         let renewal = Task { [tls = shared.tls] in await tls.watch() }
         defer { renewal.cancel() }
-        try shared.audit?.open()
         let rotation = shared.audit.map { log in Task { await log.followHangUps() } }
         defer { rotation?.cancel() }
         let storage = try NodeStorage.open(configuration, logger: shared.logger)

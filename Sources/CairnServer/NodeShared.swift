@@ -16,6 +16,7 @@ final class NodeShared: Sendable {
     let tls: NodeTLS
     let audit: AuditLog?
     let failPoints = FailPointTable()
+    let standing = NodeStanding()
     let topology = NodeTopology()
     let profiler = Profiler()
     let connectionCount = ConnectionCount()
@@ -41,8 +42,8 @@ final class NodeShared: Sendable {
         self.configuration = configuration
         commands = CommandTable(includesTestCommands: configuration.testCommandsEnabled)
         users = NodeUsers(configuration.users)
-        tls = NodeTLS(configuration, logger: logger)
         audit = AuditLog(configuration.audit, node: configuration.node.rawValue, logger: logger)
+        tls = NodeTLS(configuration, audit: audit, logger: logger)
         self.arguments = arguments
         self.logger = logger
         newestLayout = Mutex(layout)
@@ -51,7 +52,7 @@ final class NodeShared: Sendable {
     }
 
     /// What the owner should see to, for `cairn status` and the node's page.
-    var warnings: [String] { [configuration.exposure, tls.warning].compactMap(\.self) }
+    var warnings: [String] { [standing.explanation, configuration.exposure, tls.warning].compactMap(\.self) }
 
     /// The newest layout that this process has heard of.
     var layout: ClusterLayout { newestLayout.withLock { $0 } }

@@ -84,6 +84,28 @@ func testMasterKey(_ byte: UInt8 = 7) -> MasterKey {
         #expect(try disk.contents(of: "/d/keyring") == before)
     }
 
+    @Test func E20_aPowerCutWhileTheMasterKeyChangesLeavesAllKeysUnderOneOfTheTwo() throws {
+        let (old, new) = (testMasterKey(), testMasterKey(8))
+        var outcomes: Set<Bool> = []
+        for cut in 0..<48 {
+            let disk = SimulatedFileSystem(seed: UInt64(cut))
+            try disk.createDirectory("/d")
+            let before = try Keyring.open("/d/keyring", master: old, in: disk)
+            try before.rotate()
+            disk.cutPower(afterOperations: cut / 4)
+            let hasReturned = (try? Keyring.relock("/d/keyring", from: old, to: new, in: disk)) != nil
+            disk.restart()
+            let changed = try? Keyring.open("/d/keyring", master: new, createIfMissing: false, in: disk)
+            outcomes.insert(changed != nil)
+            #expect(changed != nil || !hasReturned)
+            let after = try changed ?? Keyring.relock("/d/keyring", from: old, to: new, in: disk)
+            #expect(Array(after.keys.dropLast()) == before.keys && after.activeID == after.keys.last?.id)
+            let error = #expect(throws: FileError.self) { try Keyring.open("/d/keyring", master: old, in: disk) }
+            #expect(error?.code == .wrongKey)
+        }
+        #expect(outcomes == [false, true])
+    }
+
     @Test func noKeyStandsInTheFileInTheClear() throws {
         let keyring = try open()
         try keyring.rotate()

@@ -81,8 +81,15 @@ import Testing
         #expect(Account(ada, in: owner.directory)?.isSameUser(as: third) == false)
     }
 
-    @Test func rightsOnADatabaseLeaveOutItsSystemCollections() {
-        let rights = Rights([Privilege(.databases, [.find]), Privilege(.collections("log"), [.insert])])
+    @Test(arguments: [1, 100]) func rightsOnADatabaseLeaveOutItsSystemCollections(others: Int) {
+        let more = (0..<others).map { Privilege(.database(BSONString("d\($0)")), [.remove]) }
+        let rights = Rights(
+            more + [
+                Privilege(.databases, [.find]), Privilege(.collections("log"), [.insert]),
+                Privilege(.collection(database: "d0", "system.js"), [.update]),
+            ])
+        #expect(rights.allow([.remove], on: "d0", "orders") && !rights.allow([.remove], on: "d0", "system.js"))
+        #expect(rights.allow([.update], on: "d0", "system.js") && !rights.allow([.update], on: "d1", "system.js"))
         #expect(rights.allow([.find], on: "shop", "orders") && rights.allow([.find, .insert], on: "shop", "log"))
         #expect(!rights.allow([.find], on: "shop", "system.profile") && !rights.allow([.find], on: "config", "chunks"))
         #expect(!rights.allow(onCluster: [.find]) && !rights.allow([.insert], on: "shop"))

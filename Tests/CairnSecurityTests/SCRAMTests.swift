@@ -149,7 +149,7 @@ import Testing
                 for _ in 0..<Int.random(in: 1...3, using: &random) {
                     let start = Int.random(in: 0...bytes.count, using: &random)
                     let end = min(bytes.count, start + Int.random(in: 0...4, using: &random))
-                    let news = (0..<Int.random(in: 0...3, using: &random)).map { _ in
+                    let news = (0..<Int.random(in: 0...3, using: &random)).map { _ -> UInt8 in
                         (Array(",=nrpc23CD".utf8) + [0, 0xFF]).randomElement(using: &random) ?? 0
                     }
                     bytes.replaceSubrange(start..<end, with: news)
@@ -161,8 +161,8 @@ import Testing
             if first != client.first {
                 #expect(Self.server(first, directory)?.verify(Array(attempt.proof.utf8)[...], in: directory) == nil)
             }
-            // The last digit of base64 has bits that mean nothing.
-            if proof.dropLast(2) != Array(attempt.proof.utf8).dropLast(2) {
+            // The padding of base64 means nothing, nor do some bits of its last digit.
+            if !proof.starts(with: attempt.proof.utf8.dropLast(2)) {
                 #expect(attempt.server.verify(proof[...], in: directory) == nil)
             }
         }

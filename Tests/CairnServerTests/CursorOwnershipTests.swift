@@ -35,7 +35,8 @@ import Testing
         router.cursors.insert(cursor)
         #expect(router.cursors.hasUnclaimed)
         router.cursors.claim(
-            Router.cursorReply(id: cursor.id, namespace: "hill.stones", batch: [["a": 0]], isFirst: true), of: command,
+            Router.cursorReply(id: cursor.id, namespace: "hill.stones", batch: [["a": 0]], isFirst: true),
+            of: ClientCommand(name: "find", database: "hill", body: command),
             now: clock.nanoseconds, wallMilliseconds: clock.wallMilliseconds)
         #expect(!router.cursors.hasUnclaimed)
         return cursor.id

@@ -72,13 +72,13 @@ struct NodeFolderTests {
         }
         #expect(Set([first, second, rival].map(\.number)).count == 3)
         #expect(second.refusal(of: second) == nil)
-        #expect(second.refusal(of: first)?.callerMustEnd == true)
+        #expect(second.refusal(of: first)?.isDismissal == true)
         for (own, caller) in [(first, second), (second, rival), (second, LinkName(cluster: "vales", life: .first))] {
-            #expect(own.refusal(of: caller)?.callerMustEnd == false)
+            #expect(own.refusal(of: caller)?.isDismissal == false)
         }
         let refusal = try #require(second.refusal(of: first))
         let read = LinkRefusal(parsing: ByteBuffer(bytes: refusal.encoded))
-        #expect(read.callerMustEnd && read.reason == refusal.reason)
+        #expect(read.isDismissal && read.reason == refusal.reason)
     }
 
     @Test func A32_aMemberThatComesWithAnotherFolderIsTurnedAway() throws {
@@ -101,7 +101,7 @@ struct NodeFolderTests {
         let error = #expect(throws: LinkRefusal.self) {
             try again.admit(NodeID(1), folder: 11, isMember: true)
         }
-        #expect(error?.callerMustEnd == true)
+        #expect(error?.isDismissal == true)
         try again.admit(NodeID(2), folder: 20, isMember: true)
         #expect(try NodeIdentity.read(in: directory, fileSystem)?.acquaintances == [NodeID(1): 10, NodeID(2): 20])
     }

@@ -101,6 +101,10 @@ storage:
 #   key-file: /etc/cairn/master.key
 #   key-command: "vault kv get -field=key secret/cairn"
 #   key: the digits themselves; better given in the environment than here
+# To change the master key, start each node once with the old one too, from one of these:
+#   previous-key-file: /etc/cairn/old.key
+#   previous-key-command: "vault kv get -field=old secret/cairn"
+#   previous-key: the digits themselves
 
 log:
   # trace, debug, info, notice, warning, error or critical

@@ -3,7 +3,7 @@ import CairnBSON
 import CairnSecurity
 import Glibc
 
-// The user and the TLS of a connection string, by the drivers' specifications of connection strings and of authentication.
+// The user and the TLS of a connection string, by the drivers' specifications of both.
 extension ConnectionString {
     /// The text without its password, for messages.
     package static func redacted(_ text: String) -> String {

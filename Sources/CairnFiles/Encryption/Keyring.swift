@@ -71,6 +71,20 @@ public final class Keyring: Sendable {
         return keyring
     }
 
+    /// Locks the keyring at `path` with another master key, and gives it a new data key in the same write: whoever has
+    /// the old master key and a copy of the old keyring reads nothing that is written from now on.
+    ///
+    /// - Throws: as ``open(_:master:createIfMissing:in:)``. After a power cut exactly one of the two keys opens it.
+    public static func relock(
+        _ path: String, from previous: MasterKey, to master: MasterKey, in fileSystem: any FileSystem
+    ) throws(FileError) -> Keyring {
+        let old = try open(path, master: previous, createIfMissing: false, in: fileSystem)
+        let keyring = Keyring(
+            path: path, master: master, fileSystem: fileSystem, state: State(keys: old.keys, activeID: old.activeID))
+        try keyring.rotate()
+        return keyring
+    }
+
     private static func makeKey() -> DataKey {
         var id: UInt64
         repeat { id = KeyMaterial.randomNumber() } while id == 0

@@ -46,6 +46,9 @@ public struct Pipeline: Sendable {
     /// Every stage that exists here, for error messages and the documentation's table.
     static let stageNames = Set(StageParser.table.keys)
 
+    /// The stages that are carried out for a client. Any other name is an error.
+    package static let builtStages: Set<String> = Set(StageParser.built.keys.filter { !$0.hasPrefix("$_internal") })
+
     /// - Parameter allowsInternal: Whether stages that only ``split()`` makes may appear; never for a client's text.
     /// - Throws: code 40324 for an unknown stage, or what MongoDB says about the stage at fault.
     public init(

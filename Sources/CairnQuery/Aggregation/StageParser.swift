@@ -16,7 +16,9 @@ struct StageParser {
         [step(name, value, .report(try parser.sessions(value, name)))]
     }
 
-    static let table: [String: Parse] = [
+    static let table = built.merging(unbuilt.map { ($0, later) }) { built, _ in built }
+
+    static let built: [String: Parse] = [
         "$match": { (parser, value, name) throws(QueryError) in
             guard case .document(let document) = value else {
                 throw QueryError(ErrorCode(15959), "the match filter must be an expression in an object")
@@ -151,11 +153,11 @@ struct StageParser {
         "$merge": { (parser, value, name) throws(QueryError) in
             [step(name, value, .output(try parser.merge(value)))]
         },
-        "$geoNear": later, "$changeStream": later,
-        "$search": later, "$searchMeta": later, "$vectorSearch": later,
     ]
 
     /// Stages of MongoDB that this server does not run.
+    private static let unbuilt = ["$geoNear", "$changeStream", "$search", "$searchMeta", "$vectorSearch"]
+
     private static let later: Parse = { (_, _, name) throws(QueryError) -> [Pipeline.Step] in
         throw QueryError(.notImplemented, "the stage \(name) is not supported")
     }

@@ -7,6 +7,8 @@ package struct Rights: Sendable {
     private var cluster: Actions = []
     private var databases: Actions = []
     private var named: [Resource: Actions] = [:]
+    /// The same where they are few, as most users' are: to compare names takes less time than to hash one.
+    private var few: [(resource: Resource, actions: Actions)]?
 
     init(_ privileges: [Privilege]) {
         self.privileges = privileges.merged
@@ -19,6 +21,7 @@ package struct Rights: Sendable {
             case .database, .collections, .collection: named[privilege.resource] = actions
             }
         }
+        if named.count <= 32 { few = named.map { ($0.key, $0.value) } }
     }
 
     package func allow(onCluster wanted: Actions) -> Bool { (everything + cluster).contains(wanted) }
@@ -31,6 +34,15 @@ package struct Rights: Sendable {
     package func allow(_ wanted: Actions, on database: BSONString, _ collection: BSONString) -> Bool {
         var held = Self.isOrdinary(collection, in: database) ? actions(on: database) : everything
         if held.contains(wanted) { return true }
+        if let few {
+            for (resource, actions) in few {
+                switch resource {
+                case .collection(database, collection), .collections(collection): held = held + actions
+                default: break
+                }
+            }
+            return held.contains(wanted)
+        }
         held = held + (named[.collection(database: database, collection)] ?? [])
         return (held + (named[.collections(collection)] ?? [])).contains(wanted)
     }
@@ -55,7 +67,9 @@ package struct Rights: Sendable {
 
     private func actions(on database: BSONString) -> Actions {
         let common = database == "config" || database == "local" ? everything : everything + databases
-        return named.isEmpty ? common : common + (named[.database(database)] ?? [])
+        guard let few else { return common + (named[.database(database)] ?? []) }
+        for case (.database(database), let actions) in few { return common + actions }
+        return common
     }
 
     private static func isOrdinary(_ collection: BSONString, in database: BSONString) -> Bool {

@@ -6,6 +6,7 @@ extension Node {
     /// Why another node should not be stopped yet; nil when this one can stand in for it.
     func reasonNotReady() async -> String? {
         func list(_ groups: [GroupID]) -> String { groups.map { "\($0.rawValue)" }.joined(separator: ", ") }
+        if let explanation = shared.standing.explanation { return explanation }
         let leaderless = await leaderlessGroups()
         guard leaderless.isEmpty else { return "groups without a leader: \(list(leaderless))" }
         let (layout, node) = (shared.layout, shared.configuration.node)

@@ -34,12 +34,17 @@ enum StatusPage {
             td:nth-child(-n+2), th:nth-child(-n+2) { text-align: left; } tr:nth-child(even) { background: #f2f2ee; }
             </style></head><body>
             <h1>Cairn, node \(configuration.node.rawValue) of \(configuration.nodes.count)</h1>
-            <p>Cluster <b>\(configuration.clusterName)</b> · clients at <code>\(configuration.address.client)</code> ·
+            <p>Cluster <b>\(escaped(configuration.clusterName))</b> · clients at <code>\(configuration.address.client)</code> ·
             \(node.shared.connectionCount.open) connected · \(MachineFacts.residentBytes() >> 20) MiB</p>
-            \(node.shared.warnings.map { "<p><b>Warning: \($0).</b></p>" }.joined())
+            \(node.shared.warnings.map { "<p><b>Warning: \(escaped($0)).</b></p>" }.joined())
             \(alarm)<table><tr><th>Group</th><th>Leader</th><th>Term</th><th>Committed</th><th>Applied</th><th>Log</th></tr>
             \(rows.joined(separator: "\n"))
             </table></body></html>
             """
+    }
+
+    /// For the content of an element.
+    private static func escaped(_ text: String) -> String {
+        text.unicodeScalars.map { $0 == "&" ? "&amp;" : $0 == "<" ? "&lt;" : String($0) }.joined()
     }
 }

@@ -11,6 +11,11 @@ extension NodeLoop {
         shared.users.mode == .off ? nil : connection.login.account
     }
 
+    /// Whether the client has to log in, and has not.
+    func isStranger(on connection: ClientConnection) -> Bool {
+        shared.users.mode == .require && connection.login.account == nil
+    }
+
     /// - Throws: code 13 for a stranger, unless the command is for anyone.
     func requireLogin(for command: Command, _ request: ClientRequest, on connection: ClientConnection)
         throws(QueryError)
@@ -41,6 +46,27 @@ extension NodeLoop {
         guard shared.users.isOutdated.load(ordering: .relaxed) else { return }
         if case .local = command.action { return }
         throw QueryError(.hostUnreachable, "this node cannot reach the meta group, which says what users may do")
+    }
+
+    /// Drivers pack no message that has a secret, because its length would give the secret away. Nor do they pack
+    /// `hello`, or use a compressor that it has not agreed on: a stranger is held to that too.
+    func checkCompression(of request: ClientRequest, as command: Command, on connection: ClientConnection)
+        throws(QueryError)
+    {
+        let isStranger = isStranger(on: connection)
+        if command.specification.traits.contains(.secret) || request.body["speculativeAuthenticate"] != nil
+            || isStranger && ["hello", "isMaster", "authenticate"].contains(command.name)
+        {
+            throw QueryError(.protocolError, "\(command.name) must not be compressed")
+        }
+        guard isStranger, !connection.compressors.contains(where: { $0 == request.envelope.compressor }) else { return }
+        throw QueryError(.protocolError, "hello has not agreed on the compressor of this message")
+    }
+
+    /// What a node that stands aside has may be given up, so it answers only for itself.
+    func refuseWhileAside(_ command: Command) throws(QueryError) {
+        if case .local = command.action { return }
+        if let explanation = shared.standing.explanation { throw QueryError(.hostUnreachable, explanation) }
     }
 
     /// Ends the connections of strangers who say nothing, about once a second.

@@ -17,8 +17,8 @@ extension NodeLoop {
 
     /// Returns once the node knows all changes that were made before this call, or has failed to learn them.
     ///
-    /// - Parameter isUrgent: whether the caller would rather go by what is known than wait for a meta group that has just
-    ///   failed to answer.
+    /// - Parameter isUrgent: whether the caller would rather go by what is known than wait for a meta group that has
+    ///   just failed to answer.
     @discardableResult
     func readUsers(isUrgent: Bool = true) async -> QueryError? {
         guard index == 0 else { return await siblings[0].readUsers(isUrgent: isUrgent) }

@@ -58,7 +58,7 @@ enum UserCommands {
     ) async throws -> Document {
         if invocation.database != "$external" { try Namespace.check(database: invocation.database) }
         let connection = invocation.connection
-        let isFirst = node.shared.users.mode == .require && connection.login.account == nil
+        let isFirst = node.isStranger(on: connection)
         let (body, database) = (invocation.body, BSONString(invocation.database))
         let iterations = node.shared.configuration.passwordIterations
         let command = try await LargeMessages.apart {

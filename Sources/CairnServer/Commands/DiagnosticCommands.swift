@@ -25,9 +25,13 @@ enum DiagnosticCommands {
             .local(
                 CommandSpecification(
                     [CommandField("buildInfo")],
-                    help: "describes this build", effect: .reads, access: .anyUser,
+                    help: "describes this build", effect: .reads, access: .anyone,
                     traits: [.openFields, .transactional])
-            ) { _, _ in buildInfo },
+            ) { invocation, node in
+                // Older drivers ask before they log in. They hear what `hello` implies, and nothing about the build.
+                guard node.isStranger(on: invocation.connection) else { return buildInfo }
+                return Document(["version", "versionArray", "ok"].map { ($0, buildInfo[$0] ?? .null) })
+            },
             .local(
                 CommandSpecification(
                     [CommandField("getCmdLineOpts")],

@@ -17,7 +17,9 @@ struct ServerParameter: Sendable {
 /// `getParameter` and `setParameter`.
 enum ServerParameters {
     static let all: [ServerParameter] = [
-        ServerParameter(name: "authenticationMechanisms", read: { _ in [] }, write: nil),
+        ServerParameter(
+            name: "authenticationMechanisms", read: { _ in ["MONGODB-X509", "SCRAM-SHA-1", "SCRAM-SHA-256"] },
+            write: nil),
         ServerParameter(name: "cursorTimeoutMillis", read: { .int64($0.cursorTimeoutMilliseconds) }) { value, node in
             let milliseconds = try whole(value, "cursorTimeoutMillis", 1...Int64(Int32.max) * 1_000)
             for loop in node.siblings { await loop.setCursorTimeout(milliseconds: milliseconds) }

@@ -19,6 +19,7 @@ public enum ConfigurationLoader {
         "storage.tablet-wal", "storage.reader-threads",
         "storage.compaction-bytes-per-second", "storage.ttl-sleep-seconds",
         "encryption.key-file", "encryption.key", "encryption.key-command",
+        "encryption.previous-key-file", "encryption.previous-key", "encryption.previous-key-command",
         "security.users", "security.iterations", "security.tls", "security.peers", "security.certificate",
         "security.private-key", "security.authority", "security.revoked", "security.key-file",
         "audit.path", "audit.kinds", "audit.users", "audit.namespaces",
@@ -113,16 +114,13 @@ public enum ConfigurationLoader {
         }
         if let value = try reader.integer("storage.ttl-sleep-seconds") { result.expirySleepSeconds = value }
         if let value = try reader.boolean("storage.tablet-wal") { result.tabletsHaveWAL = value }
-        var sources: [EncryptionSource] = []
-        if let value = try reader.string("encryption.key-file") { sources.append(.file(value)) }
-        if let value = try reader.string("encryption.key") { sources.append(.text(value)) }
-        if let value = try reader.string("encryption.key-command") { sources.append(.command(value)) }
-        guard sources.count <= 1 else {
+        result.encryption = try masterKey("key", reader)
+        result.previousEncryption = try masterKey("previous-key", reader)
+        if result.encryption == nil, result.previousEncryption != nil {
             throw ConfigurationError(
-                key: "encryption", problem: "more than one source of the master key",
-                fix: "set one of key-file, key and key-command")
+                key: "encryption", problem: "there is a previous master key and no new one",
+                fix: "set encryption.key-file: encryption cannot be turned off")
         }
-        result.encryption = sources.first
         if let value = try reader.word("security.users") { result.users = try UserMode(parsing: value) }
         if let value = try reader.integer("security.iterations") { result.passwordIterations = value }
         if let value = try reader.word("security.tls") { result.tls = try TLSMode(parsing: value, key: "security.tls") }
@@ -221,6 +219,19 @@ public enum ConfigurationLoader {
             }
         }
         return nil
+    }
+
+    private static func masterKey(_ name: String, _ reader: KeyReader) throws(ConfigurationError) -> EncryptionSource? {
+        var sources: [EncryptionSource] = []
+        if let value = try reader.string("encryption.\(name)-file") { sources.append(.file(value)) }
+        if let value = try reader.string("encryption.\(name)") { sources.append(.text(value)) }
+        if let value = try reader.string("encryption.\(name)-command") { sources.append(.command(value)) }
+        guard sources.count <= 1 else {
+            throw ConfigurationError(
+                key: "encryption", problem: "more than one source of the master key",
+                fix: "set one of \(name)-file, \(name) and \(name)-command")
+        }
+        return sources.first
     }
 
     /// Refuses a file with a key that means nothing, which would otherwise be a setting that silently has no effect.

@@ -17,19 +17,24 @@ public enum EncryptionSource: Sendable, Hashable {
     ///   saying why it does not start.
     /// - Throws: ``ConfigurationError`` that says which setting gave no key, and why. The key is in no error.
     public func masterKey(commandWithin seconds: Int = 60) throws(ConfigurationError) -> MasterKey {
+        try masterKey(of: "encryption.key", commandWithin: seconds)
+    }
+
+    /// - Parameter setting: how errors call the key.
+    func masterKey(of setting: String, commandWithin seconds: Int = 60) throws(ConfigurationError) -> MasterKey {
         let key: String
         do {
             switch self {
             case .file(let path):
-                key = "encryption.key-file"
+                key = "\(setting)-file"
                 return try Self.parse(try PosixFileSystem().contents(of: path, limit: 4096), key, source: path)
             case .text(let text):
-                key = "encryption.key"
+                key = setting
                 return try Self.parse(Array(text.utf8), key, source: key)
             case .command(let command):
-                key = "encryption.key-command"
+                key = "\(setting)-command"
                 return try Self.parse(
-                    try Self.output(of: command, within: seconds), key, source: "the output of '\(command)'")
+                    try Self.output(of: command, key, within: seconds), key, source: "the output of '\(command)'")
             }
         } catch let error as FileError {
             throw ConfigurationError(
@@ -38,7 +43,7 @@ public enum EncryptionSource: Sendable, Hashable {
             throw error
         } catch {
             throw ConfigurationError(
-                key: "encryption.key-command", problem: "\(error)", fix: "try the command in a shell")
+                key: "\(setting)-command", problem: "\(error)", fix: "try the command in a shell")
         }
     }
 
@@ -50,7 +55,7 @@ public enum EncryptionSource: Sendable, Hashable {
     }
 
     /// The first 4 KiB that the command prints, if it ends well and in time.
-    private static func output(of command: String, within seconds: Int) throws -> [UInt8] {
+    private static func output(of command: String, _ key: String, within seconds: Int) throws -> [UInt8] {
         let process = Process()
         let pipe = Pipe()
         process.executableURL = URL(fileURLWithPath: "/bin/sh")
@@ -70,12 +75,12 @@ public enum EncryptionSource: Sendable, Hashable {
             let id = process.processIdentifier
             kill(getpgid(id) == id ? -id : id, SIGKILL)
             throw ConfigurationError(
-                key: "encryption.key-command", problem: "'\(command)' has not ended within \(seconds) seconds",
+                key: key, problem: "'\(command)' has not ended within \(seconds) seconds",
                 fix: "try it in a shell")
         }
         guard process.terminationStatus == 0 else {
             throw ConfigurationError(
-                key: "encryption.key-command", problem: "'\(command)' ended with \(process.terminationStatus)",
+                key: key, problem: "'\(command)' ended with \(process.terminationStatus)",
                 fix: "try it in a shell")
         }
         return Array(output)

@@ -148,6 +148,8 @@ public struct NodeConfiguration: Sendable {
     package var defects = Defects()
     /// Where the master key comes from; nil leaves data in the clear.
     public var encryption: EncryptionSource?
+    /// The master key before that one. A folder that still has it gets the new one when it is opened.
+    public var previousEncryption: EncryptionSource?
     /// The least severe level that is logged.
     public var logLevel = "info"
     /// A turn of an event loop that takes longer is logged (10 to 60,000).

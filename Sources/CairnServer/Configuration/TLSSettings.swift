@@ -35,6 +35,8 @@ extension NodeConfiguration {
     /// The mode between nodes.
     var peerMode: TLSMode { peerTLS ?? (tls == .off && tlsFiles.sharedKey != nil ? .require : tls) }
 
+    var hasSecrets: Bool { encryption != nil || users != .off || tls != .off || peerMode != .off }
+
     /// What the owner has to know of a node that other machines can reach; nil when there is nothing.
     var exposure: String? {
         func isReachable(_ endpoints: [SocketEndpoint]) -> Bool {

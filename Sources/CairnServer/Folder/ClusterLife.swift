@@ -75,7 +75,7 @@ struct LinkName: Hashable, Sendable {
                 reason:
                     "the cluster '\(cluster)' was recovered without it, and what it has was given up: delete its data "
                     + "folder, and let it join as a new node (cairn node add)",
-                callerMustEnd: true)
+                isDismissal: true)
         }
         if caller.life.number > life.number {
             return LinkRefusal(

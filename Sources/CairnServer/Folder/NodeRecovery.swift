@@ -65,7 +65,7 @@ public struct NodeRecovery {
         self.identity = identity
         node = identity.node
         cluster = identity.cluster
-        fileSystem = PosixFileSystem(keyring: try NodeStorage.openKeyring(directory, for: configuration, on: plain))
+        fileSystem = PosixFileSystem(keyring: try configuration.openKeyring(on: plain))
         let layout = try StoredLayout.read(in: directory, plain) ?? configuration.layout
         self.layout = layout
         lost = layout.nodes.map(\.id).filter { $0 != identity.node }

@@ -109,7 +109,7 @@ final class NodeStorage: Sendable {
             logger.warning("other users may be able to read the data folder", metadata: ["reason": "\(error)"])
         }
         try ReplicaFolders(in: "\(directory)/groups", plain).removeUnfinished()
-        let fileSystem = PosixFileSystem(keyring: try openKeyring(directory, for: configuration, on: plain))
+        let fileSystem = PosixFileSystem(keyring: try configuration.openKeyring(on: plain, logger: logger))
         var logOptions = SharedLogOptions()
         logOptions.spaceReserveBytes = UInt64(configuration.spaceReserveBytes)
         logOptions.segmentsReclaimedAtOnce = 1
@@ -141,27 +141,6 @@ final class NodeStorage: Sendable {
         }
         throw ConfigurationError(
             key: "node.data", problem: "another process uses \(directory)", fix: "stop it, or name another folder")
-    }
-
-    /// The data keys, opened with the master key that the configuration leads to.
-    static func openKeyring(
-        _ directory: String, for configuration: NodeConfiguration, on fileSystem: PosixFileSystem
-    ) throws -> Keyring? {
-        let path = "\(directory)/keyring"
-        guard let source = configuration.encryption else {
-            guard try !fileSystem.exists(path) else {
-                throw ConfigurationError(
-                    key: "encryption", problem: "\(directory) is encrypted, and no master key was given",
-                    fix: "set encryption.key-file")
-            }
-            return nil
-        }
-        do {
-            return try Keyring.open(path, master: try source.masterKey(), in: fileSystem)
-        } catch let error as FileError where error.code == .wrongKey {
-            throw ConfigurationError(
-                key: "encryption", problem: "\(error)", fix: "give the master key that the folder was made with")
-        }
     }
 
     /// A host for the replicas that live on `loop`, still without any.

@@ -55,7 +55,7 @@ final class PeerAcquaintances: Sendable {
                     reason:
                         "it comes with another data folder than before, so what it had promised is lost: bring it back "
                         + "with 'cairn node rejoin \(peer.rawValue) --data DIR ADDRESS'",
-                    callerMustEnd: true)
+                    isDismissal: true)
             }
             guard isMember else { return nil }
             var next = identity

@@ -11,7 +11,7 @@ struct ClientEnvelope: Sendable {
 
     let requestID: Int32
     private let kind: Kind
-    private let compressor: Compressor?
+    let compressor: Compressor?
 
     /// Reads what stands before the documents.
     ///

@@ -45,12 +45,12 @@ extension NodeLoop {
             if let error = plan.error(isRetryableWrite: isRetryableWrite) { return error }
         }
         let start = NIODeadline.now()
-        var reply = await carryOut(command, request, on: connection)
-        if shared.audit != nil,
-            let kind = reply["code"] == .int32(ErrorCode.unauthorized.rawValue) ? .refusal : command.audit
-        {
-            await audit(kind, request, command, reply: reply, on: connection)
-        }
+        var reply =
+            if let log = shared.audit {
+                await carryOut(command, request, on: connection, keeping: log)
+            } else {
+                await carryOut(command, request, on: connection)
+            }
         await profile(request, command, reply: reply, since: start, on: connection)
         if command.isWrite, let shortfall = generic.writeConcern?.shortfall(replicas: shared.layout.replicas),
             reply["ok"]?.isTruthy == true
@@ -71,9 +71,30 @@ extension NodeLoop {
         on connection: ClientConnection
     ) throws(QueryError) -> GenericArguments {
         if shared.users.mode == .require { try requireLogin(for: command, request, on: connection) }
+        if request.envelope.compressor != nil { try checkCompression(of: request, as: command, on: connection) }
+        if shared.standing.isAside { try refuseWhileAside(command) }
         let generic = if let checked { try checked.get() } else { try request.check(as: command) }
         if let account = heldAccount(on: connection) { try authorize(request, as: command, by: account) }
         return generic
+    }
+
+    private func carryOut(
+        _ command: Command, _ request: ClientRequest, on connection: ClientConnection, keeping log: AuditLog
+    ) async -> Document {
+        let made = ImplicitCollections()
+        let reply = await ImplicitCollections.$current.withValue(made) {
+            await carryOut(command, request, on: connection)
+        }
+        for name in made.names {
+            await log.add(
+                AuditEvent(
+                    kind: .collection, action: command.name, user: connection.login.account?.name,
+                    client: connection.remote, namespace: name, result: 0))
+        }
+        if let kind = reply["code"] == .int32(ErrorCode.unauthorized.rawValue) ? .refusal : command.audit {
+            await audit(kind, request, command, reply: reply, on: connection)
+        }
+        return reply
     }
 
     private func carryOut(

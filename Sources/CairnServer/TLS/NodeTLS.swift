@@ -1,3 +1,4 @@
+import CairnBSON
 import CairnCertificates
 import CairnClient
 import Foundation
@@ -18,10 +19,12 @@ final class NodeTLS: Sendable {
     }
 
     private let configuration: NodeConfiguration
+    private let audit: AuditLog?
     private let logger: Logger
     private let state = Mutex(State())
 
-    init(_ configuration: NodeConfiguration, logger: Logger) {
+    init(_ configuration: NodeConfiguration, audit: AuditLog?, logger: Logger) {
+        self.audit = audit
         self.configuration = configuration
         self.logger = logger
     }
@@ -31,11 +34,13 @@ final class NodeTLS: Sendable {
 
     /// Reads the files. New connections use what they hold, and those of a revoked certificate end.
     ///
+    /// - Returns: whether they have changed.
     /// - Throws: when the files are of no use. The node then goes on with what it had.
-    func load() throws(ConfigurationError) {
-        guard isUsed else { return }
+    @discardableResult
+    func load() throws(ConfigurationError) -> Bool {
+        guard isUsed else { return false }
         let sources = try TLSSources(configuration.tlsFiles)
-        guard sources != state.withLock({ $0.sources }) else { return }
+        guard sources != state.withLock({ $0.sources }) else { return false }
         let material = try TLSMaterial(sources, for: configuration)
         let (isFirst, revoked) = state.withLock { state in
             defer { (state.sources, state.material) = (sources, material) }
@@ -46,6 +51,7 @@ final class NodeTLS: Sendable {
         }
         for (channel, _) in revoked { channel.close(promise: nil) }
         if !isFirst { logger.notice("the files for TLS were read anew") }
+        return true
     }
 
     /// Reads the files whenever they change, and warns of a certificate's end once a day, until the task is cancelled.
@@ -65,9 +71,19 @@ final class NodeTLS: Sendable {
     }
 
     /// ``load()`` on another thread.
+    ///
+    /// - Returns: why the files are not taken.
     func reload() async -> ConfigurationError? {
-        await LargeMessages.apart { [self] in
-            do throws(ConfigurationError) { try load() } catch { return error }
+        let outcome = await LargeMessages.apart { [self] in Result { () throws(ConfigurationError) in try load() } }
+        switch outcome {
+        case .failure(let problem): return problem
+        case .success(let hasChanged):
+            guard hasChanged else { return nil }
+            let details: Document = ["subject": material?.own.map { .text($0.subject) } ?? .null]
+            await audit?.add(
+                AuditEvent(
+                    kind: .key, action: "newCertificates", user: nil, client: "", namespace: "admin", result: 0,
+                    details: details))
             return nil
         }
     }

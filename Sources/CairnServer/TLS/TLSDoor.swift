@@ -24,26 +24,29 @@ final class TLSDoor: Sendable {
     private let pending = Mutex<OrderedDictionary<ObjectIdentifier, any Channel>>([:])
     private let loggedAt = Atomic<UInt64>(0)
 
-    /// Nil where the port has no TLS.
+    /// Nil where there is nothing to keep out.
     init?(_ port: Port, _ shared: NodeShared) {
         mode = port == .peer ? shared.configuration.peerMode : shared.configuration.tls
-        guard mode != .off else { return nil }
+        guard mode != .off || port == .http && shared.users.mode == .require else { return nil }
         (self.port, tls, logger) = (port, shared.tls, shared.logger)
     }
 
     /// To be called before the channel gets its other handlers.
     func protect(_ channel: any Channel) throws {
-        try channel.pipeline.syncOperations.addHandler(FirstBytes(self))
+        if mode != .off { try channel.pipeline.syncOperations.addHandler(FirstBytes(self)) }
         guard port != .client else { return }
         let oldest = pending.withLock { pending in
             pending[ObjectIdentifier(channel)] = channel
             return pending.count > Self.pendingMax ? pending.removeFirst().value : nil
         }
         oldest?.close(promise: nil)
-        channel.closeFuture.whenComplete { [self] _ in settle(channel) }
+        channel.closeFuture.whenComplete { [self] _ in pending.withLock { $0[ObjectIdentifier(channel)] = nil } }
     }
 
-    private func settle(_ channel: any Channel) { pending.withLock { $0[ObjectIdentifier(channel)] = nil } }
+    /// A peer that is let in stays. Nobody needs to on the HTTP port, where anybody gets through a handshake.
+    private func settle(_ channel: any Channel) {
+        if port == .peer { pending.withLock { $0[ObjectIdentifier(channel)] = nil } }
+    }
 
     /// One line a second at most, however many knock.
     private func log(refusal reason: String, of remote: SocketAddress?) {

@@ -26,11 +26,7 @@ struct TLSSources: Equatable, Sendable {
             }
             defer { try? file.close() }
             contents[key] = Array((try? file.read(upToCount: Self.bytesMax)) ?? Data())
-            var status = stat()
-            // Safety: the descriptor is open, and `fstat` fills one structure.
-            if key == "security.key-file", unsafe fstat(file.fileDescriptor, &status) == 0,
-                status.st_mode & S_IROTH != 0
-            {
+            if key == "security.key-file", isReadableByAll(path) {
                 throw refusal(key, "every user of the machine can read it", "run chmod 600 on it")
             }
         }

@@ -184,20 +184,21 @@ struct LinkHello: Sendable, Equatable {
 struct LinkRefusal: Error, Sendable {
     /// A sentence about the caller, for the logs of both.
     let reason: String
-    /// Whether the caller's data has no place in the cluster any more, so that it must not go on.
-    var callerMustEnd = false
+    /// Whether the caller's data has no place in the cluster any more; see ``NodeStanding``.
+    var isDismissal = false
 
-    var encoded: [UInt8] { [callerMustEnd ? 1 : 0] + Array(reason.utf8) }
+    var encoded: [UInt8] { [isDismissal ? 1 : 0] + Array(reason.utf8) }
 
-    init(reason: String, callerMustEnd: Bool = false) {
+    init(reason: String, isDismissal: Bool = false) {
         self.reason = reason
-        self.callerMustEnd = callerMustEnd
+        self.isDismissal = isDismissal
     }
 
     /// Reads what ``encoded`` wrote.
     init(parsing payload: ByteBuffer) {
         let bytes = payload.readableBytesView
-        callerMustEnd = bytes.first == 1
-        reason = String(decoding: bytes.dropFirst().prefix(1000), as: UTF8.self)
+        isDismissal = bytes.first == 1
+        // It goes into the log and onto terminals.
+        reason = String(decoding: bytes.dropFirst().prefix(1000).map { max($0, UInt8(ascii: " ")) }, as: UTF8.self)
     }
 }

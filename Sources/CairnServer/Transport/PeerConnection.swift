@@ -63,6 +63,8 @@ actor PeerConnection {
     private var pingTask: RepeatedTask?
     /// Why the peer turned this node away last, which is logged once.
     private var lastRefusal: String?
+    /// Whether the peer has said, when it was dialed last, that this node has no place in the cluster.
+    private var isDismissed = false
 
     init(
         eventLoop: any EventLoop, peer: NodeID, endpoint: SocketEndpoint, hello: LinkHello, barrier: PeerBarrier,
@@ -228,7 +230,12 @@ actor PeerConnection {
     private func received(_ frame: LinkFrame) throws {
         // Also while the link is cut, or the pieces behind the cut would lack their beginning.
         let whole = frame.kind == .piece ? try longAnswer.add(frame.payload) : nil
-        guard !barrier.stopsReceiving(from: peer) else { return }
+        guard !barrier.isCut(from: peer) else { return }
+        if frame.kind == .refusal { return refused(LinkRefusal(parsing: frame.payload)) }
+        if frame.kind == .pong, exchange(&isDismissed, with: false), barrier.standing.admitted(by: peer) {
+            logger.notice("the peer has taken its word back, the node goes on", metadata: ["peer": "\(peer.rawValue)"])
+        }
+        guard !barrier.standing.isAside else { return }
         lastHeard = .now()
         isPinging = false
         if let whole { calls.removeValue(forKey: whole.call)?.answer(.success(whole.bytes[...])) }
@@ -238,7 +245,6 @@ actor PeerConnection {
             liveness.rules.withLock { $0[peer] = String(decoding: rules, as: UTF8.self) }
             longRequests?.learn(from: frame)
         }
-        if frame.kind == .refusal { return refused(LinkRefusal(parsing: frame.payload)) }
         guard frame.kind == .response else { return }
         var payload = frame.payload
         guard let number = payload.readInteger(endianness: .little, as: UInt64.self),
@@ -253,15 +259,23 @@ actor PeerConnection {
         }
     }
 
-    /// The peer turns this node away. One whose data the cluster has given up would do harm by going on.
     private func refused(_ refusal: LinkRefusal) {
         let metadata: Logger.Metadata = ["peer": "\(peer.rawValue)", "reason": "\(refusal.reason)"]
-        if refusal.callerMustEnd {
-            logger.critical(
-                "a peer says that this node has no place in the cluster any more, the node ends", metadata: metadata)
-            fatalExit()
+        if refusal.isDismissal {
+            isDismissed = true
+            switch barrier.standing.dismissed(by: peer, because: refusal.reason) {
+            case .unchanged: break
+            case .standAside:
+                logger.critical(
+                    "a peer says that this node has no place in the cluster, the node stands aside", metadata: metadata)
+            case .end:
+                logger.critical(
+                    "a second peer says that this node has no place in the cluster, the node ends", metadata: metadata)
+                fatalExit()
+            }
+        } else if refusal.reason != lastRefusal {
+            logger.error("a peer turns this node away", metadata: metadata)
         }
-        if refusal.reason != lastRefusal { logger.error("a peer turns this node away", metadata: metadata) }
         lastRefusal = refusal.reason
         // What keeps it out does not pass in a moment.
         retryDelay = .seconds(1)

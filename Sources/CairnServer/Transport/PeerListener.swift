@@ -82,7 +82,7 @@ private final class IncomingPeer {
             let node = NodeID(rawValue: hello.sender)
             if listener.inbox.wasRemoved(node) {
                 let removed = ConfigurationError.removed(node)
-                throw LinkRefusal(reason: "\(removed.problem); \(removed.fix)", callerMustEnd: true)
+                throw LinkRefusal(reason: "\(removed.problem); \(removed.fix)", isDismissal: true)
             }
             try listener.acquaintances.admit(
                 node, folder: hello.folder, isMember: listener.inbox.isMember(node))

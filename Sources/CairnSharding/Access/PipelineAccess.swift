@@ -1,9 +1,11 @@
+import CairnQuery
 import CairnBSON
 import CairnSecurity
 
 /// Goes through the stages of a pipeline as they were sent, and asks for the rights that each needs.
 ///
-/// A stage that it does not know is refused, so a new one cannot be forgotten here.
+/// A stage that Cairn runs and this does not know is refused, so a new one cannot be forgotten here. Any other name is
+/// left to the parser, whose error says more.
 struct PipelineAccess {
     /// Stages that look at nothing but the documents that come to them.
     static let plainStages: Set<BSONString> = [
@@ -58,7 +60,7 @@ struct PipelineAccess {
             return !options.says("allUsers") && options["users"] == nil
                 || demand.rights.allow(onCluster: [.listSessions])
         case "$documents": return true
-        default: return Self.plainStages.contains(stage)
+        default: return Self.plainStages.contains(stage) || !Pipeline.builtStages.contains(stage.string)
         }
     }
 

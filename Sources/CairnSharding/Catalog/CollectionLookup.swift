@@ -61,7 +61,10 @@ extension Router {
             if namespace.collection.hasPrefix("system."), namespace.collection != "system.js" {
                 throw QueryError(.invalidNamespace, "Invalid system namespace: \(namespace)")
             }
-            if let made = try await createCollection(namespace, context) { return made }
+            if let made = try await createCollection(namespace, context) {
+                ImplicitCollections.note(namespace)
+                return made
+            }
             // Somebody else was faster.
         }
     }

@@ -47,6 +47,13 @@ extension ClientCommand {
 
 extension Document {
     fileprivate var hasUserRoles: Bool {
-        bytes.indices.contains { bytes[$0] == UInt8(ascii: "$") && bytes[$0...].starts(with: "$$USER_ROLES".utf8) }
+        // Each command of a user comes by here. Of two dollar signs in a row, one is at an odd place.
+        let bytes = bytes
+        let span = bytes.span
+        func isAt(_ place: Int) -> Bool { bytes.dropFirst(place).starts(with: "$$USER_ROLES".utf8) }
+        for place in stride(from: 1, to: span.count, by: 2) where span[place] == UInt8(ascii: "$") {
+            if isAt(place - 1) || isAt(place) { return true }
+        }
+        return false
     }
 }

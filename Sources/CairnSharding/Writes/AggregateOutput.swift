@@ -148,6 +148,7 @@ private struct OutputWriter {
                 try await insert(results, into: temporary)
             }
             try await router.replaceCollection(temporary, over: target, since: model, context)
+            ImplicitCollections.note(target)
         } catch {
             // What cannot be dropped now is dropped by others, see `resumeCatalogWork`.
             _ = try? await router.dropCollection(temporary, context)
