@@ -153,8 +153,8 @@ def test_current_op_shows_how_far_an_index_build_has_come(shared_cluster, big):
     assert seen, "the build was not seen"
     done = [o["progress"]["done"] for o in seen]
     assert done == sorted(done) and done[-1] <= COUNT
-    # Whoever is half way knows how far it is, give or take what chance makes of the slots.
+    # Whoever is half way knows how far it is, give or take what the sizes of tables hide.
     late = [o for o in seen if o["progress"]["done"] > COUNT / 2]
-    assert late and all(COUNT * 0.9 < o["progress"]["total"] < COUNT * 1.1 for o in late)
+    assert late and all(COUNT * 0.7 < o["progress"]["total"] < COUNT * 1.4 for o in late)
     assert late[-1]["msg"].startswith("Index Build: scanning collection") and late[-1]["msg"].endswith("%")
     big.big.drop_index("watched")

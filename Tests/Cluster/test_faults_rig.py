@@ -336,9 +336,10 @@ def test_list_names_faults_and_workloads_and_what_does_not_exist_is_refused(tmp_
     assert faults(tmp_path).returncode == 2
 
 
-@pytest.mark.parametrize("what, minutes", [("sigkill", "0.3"), ("power-cut", "0.3"), ("frozen", "0.3"), ("random", "0.7")])
+@pytest.mark.parametrize(
+    "what, minutes", [("sigkill --secure", "0.3"), ("power-cut", "0.3"), ("frozen", "0.3"), ("random", "0.7")])
 def test_a_short_run_keeps_every_promise_and_leaves_nothing_behind(tmp_path, what, minutes):
-    done = faults(tmp_path, "run", what, "--minutes", minutes, "--seed", "1", "--report", str(tmp_path / "report.html"))
+    done = faults(tmp_path, "run", *what.split(), "--minutes", minutes, "--seed", "1", "--report", str(tmp_path / "report.html"))
     assert done.returncode == 0, done.stdout + done.stderr
     told = json.loads(done.stdout.splitlines()[-1])
     assert told["good"] and told["seed"] == 1 and told["episodes"]

@@ -1,5 +1,6 @@
 """Hostile queries end in an answer or an error in time, stall nobody else, and take no more memory than they may."""
 
+import collections
 import json
 import os
 import pathlib
@@ -16,6 +17,7 @@ from bson.raw_bson import RawBSONDocument
 from pymongo.errors import OperationFailure, WriteError, BulkWriteError
 
 from conftest import Cluster
+from test_connections import Connection, message
 
 # What another client may wait at most for a read or a write of one document, in milliseconds; a machine that is busy with
 # other things may set more.
@@ -217,7 +219,7 @@ NESTED = {
 
 @pytest.mark.parametrize("depth", [180, 10_000])
 @pytest.mark.parametrize("kind", NESTED)
-def test_nesting_is_refused(db, kind, depth):
+def test_E07_nesting_is_refused(db, kind, depth):
     may = depth == 180 and kind in ("value", "insert", "update")
     run(db, NESTED[kind](depth), None, may_succeed=may)
 
@@ -233,7 +235,7 @@ def test_a_regex_nested_deep_and_a_wide_filter(db):
 EVIL = "(a+)+$"
 
 
-def test_a_regex_that_backtracks_for_ever(db):
+def test_E23_a_regex_that_backtracks_for_ever(db):
     for command in (
         find({"s": {"$regex": EVIL}}),
         {"count": "c", "query": {"s": {"$regex": EVIL}}},
@@ -306,7 +308,7 @@ EXPRESSIONS = {
 
 
 @pytest.mark.parametrize("kind", EXPRESSIONS)
-def test_an_expression_that_runs_for_long(db, kind):
+def test_E23_an_expression_that_runs_for_long(db, kind):
     expression = EXPRESSIONS[kind]
     run(db, aggregate([{"$project": {"v": expression}}], on="one"), BOUNDED | {15})
     run(db, find({"$expr": {"$eq": [1, expression]}}, on="one"), BOUNDED | {15})
@@ -366,7 +368,7 @@ STAGES = {
 
 
 @pytest.mark.parametrize("kind", STAGES)
-def test_a_stage_that_makes_much(db, kind):
+def test_E23_a_stage_that_makes_much(db, kind):
     run(db, aggregate(STAGES[kind], allowDiskUse=False), BOUNDED, seconds=3, may_succeed=kind in ("searching a graph", "densifying"))
 
 
@@ -381,7 +383,7 @@ def test_sorting_and_grouping_more_than_fits(db):
         assert code == NO_DISK_USE or code in IN_TIME
 
 
-def test_a_huge_in(db):
+def test_E23_a_huge_in(db):
     values = list(range(700_000))
     run(db, find({"x": {"$in": values}}), IN_TIME, seconds=6, may_succeed=True)
     run(db, find({"_id": {"$in": values}}), IN_TIME, seconds=6, may_succeed=True)
@@ -451,7 +453,22 @@ def test_queries_that_nobody_ends_keep_no_other_long_one_from_its_end(db, hostil
     assert ended == [INTERRUPTED] * 12
 
 
-def test_nodes_took_no_more_memory_than_they_may(hostile):
+def test_E23_cursors_and_sessions_without_end(db, hostile):
+    """100,000 of each, asked for as fast as a socket takes them."""
+    codes = collections.Counter()
+    with Connection(hostile.addresses[0]) as connection:
+        connection.ask({"insert": "few", "documents": [{}, {}]})
+        for _ in range(200):
+            sessions = ({"id": bson.Binary(os.urandom(16), 4)} for _ in range(500))
+            connection.socket.sendall(b"".join(message(1, {"find": "few", "batchSize": 1, "lsid": id}) for id in sessions))
+            codes.update(connection.answer()[1].get("codeName") for _ in range(500))
+        assert codes[None] >= 10_000 and len(codes) <= 2, codes
+        assert connection.ask({"serverStatus": 1})["metrics"]["cursor"]["open"]["total"] <= 10_000
+        hostile.node(1).admin.command("killAllSessions", [])
+        assert connection.ask({"find": "few", "batchSize": 1})["cursor"]["id"]
+
+
+def test_E23_nodes_took_no_more_memory_than_they_may(hostile):
     """Last: what the tests above did to the nodes' memory."""
     names, peaks = zip(*hostile.peaks, ("the end", memory_of_nodes(hostile)))
     for node, of_node in enumerate(zip(*peaks), start=1):

@@ -473,7 +473,7 @@ def test_configuration_has_the_defaults_of_the_code():
 @pytest.mark.parametrize(
     "name", [name for name, key in KEYS.items() if RANGE.fullmatch(key.range)]
 )
-def test_a_node_takes_the_range_of_a_key_and_nothing_beside_it(name, tmp_path):
+def test_E24_a_node_takes_the_range_of_a_key_and_nothing_beside_it(name, tmp_path):
     has_zero, least, most = RANGE.fullmatch(KEYS[name].range).groups()
     wanted = {0: bool(has_zero), number(least) - 1: False, number(least): True}
     wanted |= {number(most): True, number(most) + 1: False} if most else {1 << 50: True}

@@ -49,14 +49,15 @@ class Recovered(Cluster):
         reply = raw_command(self.addresses[2], {"cairnNodeGroups": 1, "node": node, "$db": "admin"})
         return reply["groups"] if reply["ok"] == 1 else []
 
-    def ends_by_itself(self, number, words):
-        """Starts a node and sees it end, with those words in its log."""
-        log = pathlib.Path(self.directory, f"node-{number}", "log")
-        before = log.stat().st_size
-        self.run("start", number, check=False)
-        wait_until(lambda: f"node={number} pid=- state=down" in self.run("status"), seconds=20)
-        text = log.read_text()[before:]
-        assert words in text, text[-2000:]
+    def stands_aside(self, number, words):
+        """Starts a node, and sees it refuse clients with those words."""
+        self.run("start", number)
+
+        def ask(**command):
+            return raw_command(self.addresses[number - 1], {**command, "$db": "admin"})
+
+        wait_until(lambda: words in str(ask(cairnStatus=1).get("warnings")), seconds=20)
+        assert words in ask(insert="aside", documents=[{}])["errmsg"]
 
     def remove(self):
         for process in self.joined:
@@ -126,14 +127,16 @@ def test_A53_a_survivor_waits_until_it_is_told_and_the_lost_are_turned_away(lost
     load.check(survivor)
     survivor.ledger.after.insert_many([{"_id": n} for n in range(200)])
 
-    # The lost come back: one with its data, one with an empty folder, and both at once.
+    # The lost come back: both with their data, and one with an empty folder.
     given_up = "the cluster 'local-3' was recovered without it"
-    cluster.ends_by_itself(1, given_up)
-    shutil.rmtree(cluster.data(2))
-    cluster.ends_by_itself(2, given_up)
+    cluster.stands_aside(1, given_up)
+    cluster.stands_aside(2, given_up)
+    wait_until(lambda: cluster.leaders(among=[1, 2]) == {})
     for number in (1, 2):
-        cluster.run("start", number, check=False)
-    wait_until(lambda: cluster.run("status").count("state=down") == 2, seconds=20)
+        cluster.run("stop", number)
+    shutil.rmtree(cluster.data(2))
+    cluster.stands_aside(2, given_up)
+    cluster.run("stop", 2)
     assert set(cluster.wait_for_leaders(among=[3]).values()) == {3}
 
     # It survives a restart, has nothing more to recover from, and gets its copies back.
@@ -151,7 +154,16 @@ def test_A53_a_survivor_waits_until_it_is_told_and_the_lost_are_turned_away(lost
 
     assert all(sorted(group["voters"]) == [3, 4, 5] for group in layout["groups"])
     # The two that joined are a majority without the survivor, once each group has done what the layout says.
-    wait_until(lambda: all(sorted(replica["voters"]) == [3, 4, 5] for replica in cluster.status(3).values()))
+    # A status names the new voters while the old ones are still needed, so the logs have to have come to rest.
+    def is_at_rest():
+        states = set()
+        for node in (3, 4, 5, 3):
+            reply = raw_command(f"127.0.0.1:{cluster.base + node - 1}", {"cairnStatus": 1, "$db": "admin"})
+            states |= {(group["group"], group["appliedIndex"], *sorted(group["voters"])) for group in reply["groups"]}
+            time.sleep(0.1)
+        return len(states) == 7 and all(state[2:] == (3, 4, 5) for state in states)
+
+    wait_until(is_at_rest)
     cluster.run("kill", 3)
     client = MongoClient(f"mongodb://127.0.0.1:{cluster.base + 3}/?directConnection=true", serverSelectionTimeoutMS=20000)
     cluster.clients.append(client)
@@ -170,14 +182,12 @@ def test_A53_A32_founders_with_empty_folders_do_not_found_the_cluster_anew(lost)
         cluster.run("kill", number)
         shutil.move(cluster.data(number), f"{kept}/{number}")
     for number in (1, 2):
-        cluster.run("start", number, check=False)
-    wait_until(lambda: cluster.run("status").count("state=down") == 2, seconds=20)
-    for number in (1, 2):
-        log = pathlib.Path(cluster.directory, f"node-{number}", "log").read_text()
-        assert "it comes with another data folder than before" in log, log[-2000:]
+        cluster.stands_aside(number, "it comes with another data folder than before")
     # Whoever led before gives up when it has heard of no majority for an election timeout.
-    wait_until(lambda: cluster.leaders(among=[3]) == {}, seconds=10)
+    wait_until(lambda: cluster.leaders() == {}, seconds=10)
     # Their disks were found: all is as it was.
+    for number in (1, 2):
+        cluster.run("kill", number)
     for number in (1, 2):
         shutil.rmtree(cluster.data(number))
         shutil.move(f"{kept}/{number}", cluster.data(number))
@@ -186,6 +196,29 @@ def test_A53_A32_founders_with_empty_folders_do_not_found_the_cluster_anew(lost)
     load.check(*[cluster.node(number) for number in (1, 2, 3)])
     with Load(cluster, "found") as load:
         load.wait(200)
+
+
+def test_E17_one_peer_that_is_mistaken_ends_no_node_and_two_that_agree_do(lost):
+    cluster = lost
+    load = fill(cluster)
+    cluster.run("stop", 3)
+    kept = shutil.copytree(cluster.data(3), f"{cluster.directory}/kept")
+    assert cluster.recover("--accept-data-loss").returncode == 0
+    cluster.run("start", 3)
+    wait_until(lambda: all("the node stands aside" in cluster.run("logs", number) for number in (1, 2)))
+    assert cluster.run("status").count("state=up") == 3
+    # The recovery is taken back. Nobody has to touch the other two.
+    cluster.run("stop", 3)
+    shutil.rmtree(cluster.data(3))
+    shutil.move(kept, cluster.data(3))
+    cluster.run("up")
+    load.check(cluster.node(1), cluster.node(2))
+
+    cluster.run("kill", 3)
+    shutil.rmtree(cluster.data(3))
+    cluster.run("start", 3, check=False)
+    wait_until(lambda: "node=3 pid=- state=down" in cluster.run("status"))
+    assert "a second peer says" in cluster.run("logs", 3)
 
 
 def test_A53_a_recovery_from_another_folder_or_of_a_whole_cluster_says_what_is_wrong(lost):

@@ -13,6 +13,8 @@ import tarfile
 import xml.etree.ElementTree
 
 import pytest
+from closed import running
+from conftest import AS_INSTALLED, Cluster
 from pymongo import MongoClient
 
 EXPECTED = pathlib.Path(__file__).with_name("suites_expected.txt")
@@ -22,6 +24,10 @@ PYMONGO = [
     "bulk", "client_bulk_write", "collation", "collection", "collection_management", "command_monitoring", "comment", "crud_unified", "cursor",
     "custom_types", "database", "examples", "grid_file", "gridfs", "gridfs_bucket", "raw_bson", "read_concern", "read_preferences",
     "retryable_writes", "retryable_writes_unified", "run_command", "session", "sessions_unified", "streaming_protocol", "versioned_api_integration",
+]
+# These run against a cluster that requires users and TLS.
+PYMONGO_CLOSED = [
+    "auth", "auth_spec", "credential_disclosure", "database", "saslprep", "session", "sessions_unified", "ssl",
 ]
 # Compares what it makes of each command itself with what the server says.
 MONGOMOCK = ["_mongomock", "_bulk_operations", "_gridfs"]
@@ -117,6 +123,22 @@ def empty_server(installed_cluster):
 @pytest.mark.largest_documents
 def test_pymongo(file, pymongo_suite, empty_server):
     check(pymongo_suite.run(f"test/test_{file}.py", {"DB_IP": "127.0.0.1", "DB_PORT": str(empty_server.base)}))
+
+
+@pytest.fixture(scope="module")
+def closed_server(pymongo_suite):
+    """With the certificates that come with the suite. It makes its first user itself."""
+    files = pymongo_suite.folder / "test/certificates"
+    settings = {"USERS": "require", "TLS": "require", "CERTIFICATE": files / "server.pem", "AUTHORITY": files / "ca.pem"}
+    settings = {f"CAIRN_SECURITY_{name}": str(value) for name, value in settings.items()}
+    with running(Cluster(environment={**AS_INSTALLED, **settings})) as cluster:
+        yield cluster
+
+
+@pytest.mark.parametrize("file", PYMONGO_CLOSED)
+def test_pymongo_with_users_and_tls(file, pymongo_suite, closed_server):
+    environment = {"DB_IP": "localhost", "DB_PORT": str(closed_server.base), "PYTEST_ADDOPTS": "-m 'default or auth'"}
+    check(pymongo_suite.run(f"test/test_{file}.py", environment))
 
 
 @pytest.mark.parametrize("file", MONGOMOCK)

@@ -201,6 +201,11 @@ def test_a_view_needs_no_right_below_it_and_filters_by_the_roles(closed, shop):
     (joined,) = database.mine.aggregate([join], let=forged)
     assert [paper["_id"] for paper in joined["all"]] == [1]
     assert code(database.papers.find_one) == 13
+    # The name is looked for in a command's bytes, wherever it lies.
+    for padding in ("", "x"):
+        query = {"for": {"$ne": padding}, **match["$match"]}
+        assert closed.login(name, 2)[shop.name].mine.find_one(query)["_id"] == 1
+        assert shop.papers.find_one(query)["_id"] == 2
     # A query of the owner's own, on the way that most queries take.
     assert [paper["_id"] for paper in shop.papers.find(match["$match"])] == [2]
 

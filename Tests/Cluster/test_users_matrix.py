@@ -14,8 +14,21 @@ from pymongo import MongoClient
 
 TABLE = pathlib.Path(__file__).with_name("users_matrix.txt")
 OF_SHOP = ["read", "readWrite", "dbAdmin", "userAdmin", "dbOwner"]
-OF_ADMIN = """readAnyDatabase readWriteAnyDatabase userAdminAnyDatabase dbAdminAnyDatabase clusterMonitor clusterManager
-    hostManager clusterAdmin backup restore enableSharding root __system""".split()
+OF_ADMIN = [
+    "readAnyDatabase",
+    "readWriteAnyDatabase",
+    "userAdminAnyDatabase",
+    "dbAdminAnyDatabase",
+    "clusterMonitor",
+    "clusterManager",
+    "hostManager",
+    "clusterAdmin",
+    "backup",
+    "restore",
+    "enableSharding",
+    "root",
+    "__system",
+]
 # Roles with these actions on shop.c and nothing else.
 ON_ONE = ["find", "insert", "update", "remove", "find+update", "find+remove"]
 ON_ONE += ["insert+update", "collMod", "find+collMod", "find+createCollection"]
@@ -169,13 +182,21 @@ OTHERS = {
     **dict.fromkeys(["cairnSetReplicas", "cairnActivateNode"], (1, MEMBERS)),
     **dict.fromkeys(["cairnReplaceNode", "cairnRemoveNode"], (1, MEMBERS)),
 }
-FOR_ANYONE = set("hello isMaster ping saslStart saslContinue logout".split())
-FOR_ANYONE |= {"authenticate", "connectionStatus"}
+FOR_ANYONE = {"hello", "isMaster", "ping", "saslStart", "saslContinue", "logout"}
+FOR_ANYONE |= {"authenticate", "connectionStatus", "buildInfo"}
 # They are about the caller's own cursors and sessions, or say what any driver has to know.
-FOR_ANY_USER = set(
-    """buildInfo whatsmyuri listCommands getLastError getMore killCursors startSession endSessions refreshSessions
-    killSessions cairnLayout""".split()
-)
+FOR_ANY_USER = {
+    "whatsmyuri",
+    "listCommands",
+    "getLastError",
+    "getMore",
+    "killCursors",
+    "startSession",
+    "endSessions",
+    "refreshSessions",
+    "killSessions",
+    "cairnLayout",
+}
 
 
 def clients(owner, connect):

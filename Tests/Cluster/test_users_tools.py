@@ -14,6 +14,7 @@ import pytest
 from closed import PASSWORD, Closed, code, logs_in, running
 from conftest import Cluster, free_base_port
 from pymongo import MongoClient
+from test_tls import Certificates, within
 
 
 def cairn(cluster, *words):
@@ -194,6 +195,24 @@ def test_E22_the_audit_log_has_one_line_for_each_event_in_order(tmp_path):
         cluster.run("kill", 1)
         assert [(event["number"], event["action"]) for event in events(log)] == [
             (8, "drop")
+        ]
+
+
+def test_E22_collections_and_certificates_that_no_command_names(tmp_path):
+    log, certificates = tmp_path / "audit.json", Certificates(tmp_path / "certs")
+    settings = {"CAIRN_AUDIT_PATH": str(log), "CAIRN_AUDIT_KINDS": "collection,key"}
+    with running(
+        Closed(nodes=1, **settings, **certificates.settings("allow"))
+    ) as cluster:
+        for _ in range(2):
+            cluster.owner.shop.stones.insert_one({})
+        cluster.owner.shop.stones.aggregate([{"$out": "copy"}])
+        certificates.make("node", "127.0.0.1")
+        within(10, lambda: len(events(log)) == 3)
+        assert [(event["action"], event["ns"]) for event in events(log)] == [
+            ("insert", "shop.stones"),
+            ("aggregate", "shop.copy"),
+            ("newCertificates", "admin"),
         ]
 
 

@@ -7,6 +7,10 @@ install_packages() {
     case $1 in
     test) wanted+=(python3 python3-venv faketime gcc iproute2 openssl) ;;
     suites) wanted+=(iproute2) ;;
+    drivers)
+        wanted+=(libmongoc-dev pkg-config golang-mongodb-mongo-driver-dev golang-go libmongodb-java default-jdk-headless)
+        wanted+=(node-mongodb nodejs php-mongodb php-cli)
+        ;;
     demo | bench-failover) wanted+=(python3 python3-venv) ;;
     compare) wanted+=(python3 etcd-server nghttp2-client postgresql) ;;
     bench-replication) wanted+=(python3 etcd-server nghttp2-client) ;;

@@ -9,6 +9,7 @@ import bson
 from pymongo import MongoClient
 from pymongo.errors import OperationFailure, PyMongoError
 
+from faults import closing
 from faults.checkers.verdict import Verdict, judged
 from faults.history import OK
 from faults.wire import ask
@@ -145,7 +146,7 @@ def replicas_verdict(cluster, seconds=90):
     for number in cluster.numbers:
         if not lead_everything(cluster, number, deadline):
             return Verdict(name, None, f"no time: node {number} does not lead all of its groups after {seconds} s")
-        address = f"mongodb://{cluster.nodes[number].client}/?directConnection=true"
+        address = closing.uri(cluster.nodes[number].client, "directConnection=true")
         with MongoClient(address, serverSelectionTimeoutMS=10000) as client:
             try:
                 for collection, (count, digest) in contents(client[DATABASE]).items():
