@@ -123,7 +123,8 @@ let package = Package(
             ],
             swiftSettings: swiftSettings),
         .target(
-            name: "CairnSharding", dependencies: ["CairnBSON", "CairnProtocol", "CairnQuery", "CairnSecurity"],
+            name: "CairnSharding",
+            dependencies: ["CairnBSON", "CairnDefects", "CairnProtocol", "CairnQuery", "CairnSecurity"],
             swiftSettings: swiftSettings),
 
         // The shells: sockets, clocks and threads.

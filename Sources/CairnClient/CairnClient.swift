@@ -23,10 +23,16 @@ import Synchronization
 public final class CairnClient: Sendable {
     let core: RoutingCore
     private let isClosed = Atomic(false)
+    /// For the view that a ``Transaction`` has of a client: that client, and what all commands belong to.
+    private let scope: (client: CairnClient, transaction: TransactionAttempt)?
     /// The threads, when they are the client's own.
     private let eventLoops: MultiThreadedEventLoopGroup?
 
-    private init(core: RoutingCore, eventLoops: MultiThreadedEventLoopGroup?) {
+    private init(
+        core: RoutingCore, eventLoops: MultiThreadedEventLoopGroup?,
+        scope: (client: CairnClient, transaction: TransactionAttempt)? = nil
+    ) {
+        self.scope = scope
         self.core = core
         self.eventLoops = eventLoops
     }
@@ -82,11 +88,34 @@ public final class CairnClient: Sendable {
         _ command: Document, sequences: [(name: String, documents: [Document])] = [], in database: String,
         timeout: Duration? = nil
     ) async throws(ClientError) -> Document {
+        if let (client, transaction) = scope {
+            return try await transaction.run(command, sequences: sequences, in: database, timeout: timeout, by: client)
+        }
         // The core lives on an event loop that ends with the client: nothing may be sent there afterwards.
         guard !isClosed.load(ordering: .acquiring) else { throw ClientError(.closed, "the client is closed") }
         let reply = try await core.run(command, sequences: sequences, in: database, timeout: timeout)
         if let error = ClientError.inside(reply) { throw error }
         return reply
+    }
+
+    func within(_ transaction: TransactionAttempt) -> CairnClient {
+        CairnClient(core: core, eventLoops: nil, scope: (self, transaction))
+    }
+
+    /// The node that is to carry a transaction through which begins with that command.
+    func node(for command: Document, in database: String) async throws(ClientError) -> String {
+        guard !isClosed.load(ordering: .acquiring) else { throw ClientError(.closed, "the client is closed") }
+        if let leader = await core.leader(of: command.first?.value, in: database) { return leader }
+        return await core.routers.usual(of: try await nodeAddresses())
+    }
+
+    /// Sends a command to one node's router, once.
+    func relay(
+        _ command: Document, sequences: [(name: String, documents: [Document])], in database: String, to node: String,
+        timeout: Duration?
+    ) async throws(ClientError) -> Document {
+        guard !isClosed.load(ordering: .acquiring) else { throw ClientError(.closed, "the client is closed") }
+        return try await core.run(command, sequences: sequences, in: database, timeout: timeout, at: node)
     }
 
     /// Runs a command and calls back, for programs that keep many operations under way from one thread: a command about
@@ -128,6 +157,9 @@ actor RoutingCore {
     nonisolated let credentials: Credentials?
     /// Carries all commands of a user who may not route for itself.
     nonisolated let relay: Relay?
+    /// The same for transactions, which are always a node's to carry through.
+    nonisolated let routers: Relay
+    nonisolated let sessions = TransactionSessions()
     private var isWatching = false
 
     private let clock: ClientClock
@@ -141,6 +173,7 @@ actor RoutingCore {
     /// However many operations are sent to a node that the client does not know.
     private static let nanosecondsBetweenLooks: UInt64 = 50_000_000
     private var nextLookAt: UInt64 = 0
+    private var nextProbeAt: UInt64 = 0
     /// Commands that have no reply yet.
     private var running = 0
     /// Waits for the last of them.
@@ -148,7 +181,8 @@ actor RoutingCore {
 
     init(eventLoop: any EventLoop, credentials: Credentials?, mayRoute: Bool) {
         self.credentials = credentials
-        relay = mayRoute ? nil : Relay(credentials: credentials, eventLoop: eventLoop)
+        routers = Relay(credentials: credentials, eventLoop: eventLoop)
+        relay = mayRoute ? nil : routers
         self.eventLoop = eventLoop
         clock = ClientClock(eventLoop: eventLoop)
         tasks = EventLoopTaskExecutor(eventLoop)
@@ -156,6 +190,19 @@ actor RoutingCore {
 
     /// Where a collection lives that is in one group, once a command has been there.
     func home(of namespace: Namespace) -> CollectionHome? { router?.home(of: namespace) }
+
+    /// The address of the node that leads a collection's one group, as far as is known: there no statement needs a hop.
+    func leader(of collection: Value?, in database: String) -> String? {
+        guard relay == nil, let collection, let name = collection.asString?.string,
+            let namespace = try? Namespace(database: database, collection: name)
+        else { return nil }
+        if clock.nanoseconds >= nextProbeAt {
+            // The router learns where leaders are by asking them.
+            nextProbeAt = clock.nanoseconds + 250_000_000
+            send(["find": collection, "filter": ["_id": .minKey], "limit": 1], sequences: [], in: database) { _ in }
+        }
+        return home(of: namespace).flatMap { home in layout?.nodes.first { $0.id == home.leader } }?.clientAddress
+    }
 
     func start(layout: ClusterLayout) {
         let gateway = ClusterGateway(layout: layout, credentials: credentials, eventLoop: eventLoop) { [weak self] in
@@ -173,11 +220,11 @@ actor RoutingCore {
         router?.tick()
         secondsUntilLook -= 1
         if secondsUntilLook <= 0, running > 0 { look() }
-        guard let relay, running > 0, !isWatching else { return }
+        guard running > 0, !isWatching else { return }
         isWatching = true
         running += 1
         Task.immediate {
-            await relay.watch()
+            await routers.watch()
             isWatching = false
             ended()
         }
@@ -188,7 +235,7 @@ actor RoutingCore {
         guard let known = layout, clock.nanoseconds >= nextLookAt else { return }
         nextLookAt = .max
         running += 1
-        Task.immediate {
+        Task.immediate(executorPreference: tasks) {
             if let newest = await ClusterDiscovery.layout(newerThan: known, credentials: credentials, on: eventLoop) {
                 layout = newest
                 router?.adopt(newest)
@@ -200,7 +247,9 @@ actor RoutingCore {
     }
 
     func run(
-        _ command: Document, sequences: [(name: String, documents: [Document])], in database: String, timeout: Duration?
+        _ command: Document, sequences: [(name: String, documents: [Document])], in database: String,
+        timeout: Duration?,
+        at node: String? = nil
     ) async throws(ClientError) -> Document {
         var (router, request) = try prepare(command, sequences: sequences, in: database)
         if Task.isCancelled { throw ClientError(.closed, "the operation was cancelled") }
@@ -212,8 +261,11 @@ actor RoutingCore {
         }
         running += 1
         defer { ended() }
-        if let relay {
-            return try await relay.run(request, nodes: (layout?.nodes ?? []).map(\.clientAddress), timeout: timeout)
+        if node != nil || relay != nil {
+            let nodes = (layout?.nodes ?? []).map(\.clientAddress)
+            return try await withTaskExecutorPreference(tasks) { () async throws(ClientError) in
+                try await routers.run(request, nodes: nodes, timeout: timeout, at: node)
+            }
         }
         guard request.declaration != nil else {
             return try await askNode(
@@ -293,7 +345,7 @@ actor RoutingCore {
         seconds?.cancel()
         gateway?.close()
         router = nil
-        await relay?.close()
+        await routers.close()
         guard running > 0 else { return }
         await withCheckedContinuation { waiter in
             // The last command may have ended on the way here.

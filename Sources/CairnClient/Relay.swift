@@ -30,12 +30,19 @@ actor Relay {
         self.eventLoop = eventLoop
     }
 
-    /// - Parameter nodes: the client addresses of the cluster.
-    func run(_ command: ClientCommand, nodes: [String], timeout: Duration?) async throws(ClientError) -> Document {
+    /// The node that it keeps to for now.
+    func usual(of nodes: [String]) -> String { nodes.isEmpty ? "" : nodes[place % nodes.count] }
+
+    /// - Parameters:
+    ///   - nodes: the client addresses of the cluster.
+    ///   - chosen: the one node to ask.
+    func run(_ command: ClientCommand, nodes: [String], timeout: Duration?, at chosen: String? = nil)
+        async throws(ClientError) -> Document
+    {
         let deadline = NIODeadline.now() + TimeAmount(timeout ?? .seconds(15))
         var body = command.body.removing("$db").appending("$db", .text(command.database))
         let cursor = command.name == "killCursors" ? body["cursors"]?.asArray?[0] : body["getMore"]
-        let pinned = cursor?.asInt64Exactly.flatMap { cursors.removeValue(forKey: $0) }
+        let pinned = cursor?.asInt64Exactly.flatMap { cursors.removeValue(forKey: $0) } ?? chosen
         if let timeout, cursor == nil, body["maxTimeMS"] == nil {
             body.append("maxTimeMS", .int64(max(TimeAmount(timeout).nanoseconds / 1_000_000, 1)))
         }
@@ -58,9 +65,9 @@ actor Relay {
                     // The node's own answer to a time limit says more, so it gets a second for that.
                     let limit = timeout.map { _ in deadline - .now() + .seconds(1) }
                     return try await send(body, command.sequences, to: node, timeout: limit, wasSent: &wasSent)
-                } catch  where error.code == .unreachable && pinned == nil && !Task.isCancelled {
+                } catch  where error.code == .unreachable && !Task.isCancelled {
                     if node == nodes[place % nodes.count] { place += 1 }
-                    guard isRepeatable || !wasSent else { throw error }
+                    guard pinned == nil, isRepeatable || !wasSent else { throw error }
                     failure = error
                 }
             }

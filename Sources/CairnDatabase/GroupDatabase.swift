@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnDefects
 import CairnQuery
 import CairnStorage
 
@@ -32,6 +33,8 @@ public final class GroupDatabase {
     public private(set) var engine: Engine
     /// The descriptors of the applied state.
     var catalog: Catalog
+    /// The transactions that applied state has staged, or finished lately.
+    var staged = StagedTransactions()
     let cursors: CursorTable
     /// What a leader has beyond the applied state; nil on a follower.
     var evaluator: Evaluator?
@@ -103,11 +106,18 @@ public final class GroupDatabase {
         }
         var batch = decoded.batch
         var trust = totalsTrust
+        var staging = StagedTransactions.Changes()
         do {
-            if decoded.touchesCatalog { try requireKnownLevel(in: decoded.batch) }
+            if decoded.touchesCatalog {
+                try requireKnownLevel(in: decoded.batch)
+                staging = try staged.changes(by: decoded.batch, in: engine)
+                if options.defects.contains(.finishAtOwnVersion) {
+                    for late in exchange(&staging.late, with: []) { batch.append(contentsOf: late.batch) }
+                }
+            }
             try trust.note(decoded.batch, of: term)
             noteTerm(term, trust, in: &batch)
-            try engine.apply(batch, at: decoded.version, mark: index, durability: .buffered)
+            try engine.apply(batch, at: decoded.version, mark: index, late: staging.late, durability: .buffered)
             appliedTerm = term
             totalsTrust = trust
             if decoded.touchesCatalog { try catalog.apply(decoded.batch, at: decoded.version) }
@@ -116,6 +126,9 @@ public final class GroupDatabase {
             throw DatabaseError(wrapping: error)
         }
         evaluator?.applied(version: decoded.version)
+        for (id, record) in staging.records {
+            if staged.note(record, of: id, at: decoded.version) { evaluator?.release(id) }
+        }
         moveHorizon(decoded.version)
     }
 
@@ -175,6 +188,7 @@ public final class GroupDatabase {
             // First, since what a newer level has stored may not decode.
             if let level = try engine.get(SystemKey.level.bytes[...]) { try requireKnown(Level(stored: level)) }
             catalog = try Catalog(group: group, reading: engine)
+            staged = try StagedTransactions(reading: engine)
             let term = try engine.get(SystemKey.appliedTerm.bytes[...])
             appliedTerm = term.flatMap { SystemKey.number($0) } ?? 0
             totalsTrust = TotalsTrust(
@@ -211,11 +225,14 @@ public final class GroupDatabase {
         termsBegun += 1
         evaluator = Evaluator(
             term: term, engine: engine, catalog: catalog, clock: clock, options: options,
-            totals: TotalsLedger(era: totalsTrust.era ?? term, number: termsBegun))
+            totals: TotalsLedger(era: totalsTrust.era ?? term, number: termsBegun),
+            transactions: TransactionTable(
+                over: engine, inheriting: staged, seed: options.cursorSeed ^ (term << 40) ^ (termsBegun << 32)))
     }
 
     /// Drops the tip. Whoever waits for a position of this term will not learn from here what became of it.
     public func endTerm() {
+        evaluator?.transactions.removeAll()
         evaluator = nil
     }
 
@@ -265,10 +282,32 @@ public final class GroupDatabase {
         _ request: GroupRequest, _ context: EvaluationContext, mode: ReadMode = .any, isElsewhere: Bool = false,
         prepared: PreparedWrite? = nil, share: WriteShare? = nil
     ) -> Evaluation {
+        var course = Course()
+        return evaluate(
+            request, context, mode: mode, isElsewhere: isElsewhere, prepared: prepared, share: share, course: &course)
+    }
+
+    /// The same for a request that may have to be evaluated several times, each time with the same `course`.
+    public func evaluate(
+        _ request: GroupRequest, _ context: EvaluationContext, mode: ReadMode, isElsewhere: Bool = false,
+        prepared: PreparedWrite? = nil, share: WriteShare? = nil, course: inout Course
+    ) -> Evaluation {
         do {
-            return request.operation.isWrite
-                ? try write(request, context, mode, prepared, share)
-                : try read(request, context, mode, isElsewhere: isElsewhere)
+            guard request.operation.isWrite else {
+                return try read(request, context, mode, isElsewhere: isElsewhere, &course)
+            }
+            guard let evaluator else { return Evaluation(.answer(.failure(.notLeader(hint: nil)))) }
+            _ = evaluator.clock.observe(request.time, nowMilliseconds: context.nowMilliseconds)
+            if let mark = request.transaction, request.operation.isStatement {
+                return try write(request, in: mark, by: evaluator, context, &course) {
+                    try write(request, by: evaluator, context, mode, prepared, share)
+                }
+            }
+            if staged.hasPending { try awaitAcknowledged(request, &course) }
+            return try write(request, by: evaluator, context, mode, prepared, share)
+        } catch let locked as Locked {
+            guard isLeading else { return Evaluation(.answer(.failure(.unavailable("the term has not begun")))) }
+            return Evaluation(.blocked(by: locked.holder))
         } catch {
             note(error)
             return Evaluation(.answer(.failure(GroupFailure(wrapping: error))), restsOn: evaluator?.lastPosition ?? 0)
@@ -292,10 +331,9 @@ public final class GroupDatabase {
     }
 
     private func write(
-        _ request: GroupRequest, _ context: EvaluationContext, _ mode: ReadMode, _ prepared: PreparedWrite?,
-        _ share: WriteShare?
+        _ request: GroupRequest, by evaluator: Evaluator, _ context: EvaluationContext, _ mode: ReadMode,
+        _ prepared: PreparedWrite?, _ share: WriteShare?
     ) throws -> Evaluation {
-        guard let evaluator else { return Evaluation(.answer(.failure(.notLeader(hint: nil)))) }
         let purpose: WritePreparation.Purpose
         do {
             return try evaluator.evaluate(request, context, mode, prepared, share: share)
@@ -304,9 +342,12 @@ public final class GroupDatabase {
         } catch  where (mode == .cacheOnly || prepared?.hasReaders == true) && ReadLimit.isReached(error) {
             purpose = error is TooManySteps ? .trial : .reading
         }
+        let transaction = evaluator.transaction
         let preparation = WritePreparation(
-            engine: engine, collection: evaluator.catalog[request.collection], request: request,
-            context: evaluator.queryContext(context, of: request.body), since: evaluator.appliedPosition,
+            engine: engine, overlay: transaction?.lend(),
+            collection: (transaction == nil ? evaluator.catalog : catalog)[request.collection], request: request,
+            context: evaluator.queryContext(context, of: request.body),
+            since: transaction?.position ?? evaluator.appliedPosition,
             options: options, purpose: purpose,
             known: prepared ?? PreparedWrite())
         return Evaluation(.deferred(DeferredRead(.preparation(preparation), isLong: purpose.isLong)))

@@ -11,7 +11,20 @@ public struct GroupDatabaseOptions: Sendable {
     /// A version from outside may be this far ahead of this node's wall clock, not more.
     public var clockDriftMillisecondsMax: UInt64 = 60_000
     /// How long old versions of documents stay readable without a cursor that holds them.
-    public var historyMilliseconds: UInt64 = 60_000
+    public var historyMilliseconds: UInt64 = 75_000
+    /// A transaction that is open for longer is aborted.
+    public var transactionMillisecondsMax: UInt64 = 60_000
+    /// So is one whose router has not named it for so long. Routers do every second.
+    public var routerSilenceMillisecondsMax: UInt64 = 5_000
+    /// Bytes of keys and values that one transaction may write in a group, and that all open ones may together.
+    public var transactionBytesMax = 64 << 20
+    public var transactionsBytesMax = 256 << 20
+    /// Documents and values of unique indexes that one transaction may write in a group.
+    public var transactionLocksMax = 100_000
+    /// Transactions of which a group holds something.
+    public var transactionsMax = 20_000
+    /// Writes of a transaction that go into one log entry: a millisecond or two. A larger one is staged in parts.
+    public var transactionPartWrites = 2_000
     /// Open cursors; one more is refused.
     public var cursorsMax = 10_000
     /// A cursor that nobody asked for this long is closed.

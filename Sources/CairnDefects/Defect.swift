@@ -75,4 +75,23 @@ public enum Defect: String, CaseIterable, Sendable {
     case keepSessionsInMemory
     /// Index entries of the old document stay when it changes.
     case leaveOldIndexEntries
+
+    // MARK: Transactions
+
+    /// A transaction writes what was changed after its snapshot.
+    case overlookConflicts
+    /// Writes outside transactions pass by their locks.
+    case overlookLocks
+    /// Reads do not wait for staged transactions.
+    case readPastStaged
+    /// Staged writes take effect at the version of the entry that finishes them, which differs from group to group.
+    case finishAtOwnVersion
+    /// A new leader holds no locks for what was staged before its term.
+    case forgetStagedLocks
+    /// A transaction goes on with a new leader, which lacks its former writes.
+    case reopenLostTransaction
+    /// A serializable transaction commits although what it read has changed.
+    case skipReadValidation
+    /// A router takes a transaction for committed that only some of its groups have staged.
+    case commitWithoutAllGroups
 }

@@ -47,6 +47,7 @@ extension DataGroup {
         }
         let paused = room.pausedWrite(token: token)
         paused?.isInterrupted = true
+        if let paused { room.wake { $0 === paused } }
         return InterruptBody.reply(wasFound: paused != nil)
     }
 

@@ -10,7 +10,7 @@ extension DataGroup {
     /// Whether nothing is under way here, so that no ``flush()`` is needed until the next ``execute(_:completion:)``.
     public var isIdle: Bool {
         room.count == 0 && deliveries.isEmpty && inFlight.isEmpty && !database.hasProposal
-            && resumesAfter.rawValue != .max && room.watchCount == 0
+            && resumesAfter.rawValue != .max && room.watchCount == 0 && !database.hasEndedTransactions
     }
 
     /// Whether neither this group nor its log has anything left to do for a request that was given to
@@ -22,7 +22,7 @@ extension DataGroup {
     /// Whether ``flush()`` would get anything done now. Ask again after the host's flush: it applies what lets others
     /// go on.
     public var needsFlush: Bool {
-        if !deliveries.isEmpty || canPropose { return true }
+        if !deliveries.isEmpty || canPropose || database.hasEndedTransactions { return true }
         if database.isLeading, room.hasHeld(through: database.appliedPosition) { return true }
         if database.isLeading, room.waitsForTerm || mayGoOn || hasRoomForCrowded { return true }
         return room.hasReads(through: appliedIndex)
@@ -36,6 +36,7 @@ extension DataGroup {
             deliver()
             releaseHeld()
             runReads()
+            if database.hasEndedTransactions { for id in database.takeEndedTransactions() { room.wake(after: id) } }
             runParked()
             // Whichever goes first begins a pause for both.
             if crowdedGoFirst { runCrowded() }
@@ -55,6 +56,7 @@ extension DataGroup {
     public func tick() {
         database.closeIdleCursors(context)
         database.checkBackgroundWork()
+        database.expireTransactions(context)
         endWatches(.late)
         expireDocuments()
         resumeIndexBuilds()
@@ -163,8 +165,11 @@ extension DataGroup {
 
     /// Why a large write that waited is not to go on.
     private func reasonToEnd(_ waiting: Waiting) -> GroupFailure? {
-        if waiting.isInterrupted { return .error(QueryError(.interrupted, "operation was interrupted")) }
-        return lateness(of: waiting) ?? refusalToGoOn(waiting)
+        interruption(of: waiting) ?? lateness(of: waiting) ?? refusalToGoOn(waiting)
+    }
+
+    private func interruption(of waiting: Waiting) -> GroupFailure? {
+        waiting.isInterrupted ? .error(QueryError(.interrupted, "operation was interrupted")) : nil
     }
 
     private func runReads() {
@@ -176,8 +181,8 @@ extension DataGroup {
         guard room.waitsForTerm, database.isLeading else { return }
         let began = clock.nanoseconds
         while hasTime(since: began), let waiting = room.nextForTerm() {
-            if let late = lateness(of: waiting) {
-                finish(waiting, .failure(late))
+            if let reason = interruption(of: waiting) ?? lateness(of: waiting) {
+                finish(waiting, .failure(reason))
             } else {
                 evaluate(waiting, isNew: false)
             }

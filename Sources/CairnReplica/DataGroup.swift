@@ -56,6 +56,8 @@ public final class DataGroup {
     var crowdedGoFirst = false
     /// Whether those that wait for room will be looked at again though nothing else happens here.
     var looksForRoom = false
+    /// The same for those that wait for a transaction.
+    var looksAtBlocked = false
     /// Reads that are under way among the readers, by the numbers that routers gave them.
     var running: [UInt64: Interruption] = [:]
     /// Answers to be given at the next flush.
@@ -202,6 +204,7 @@ public final class DataGroup {
         // Whoever asks is about to read replicas that may not lead, and waits until they have applied what this answer
         // names.
         if request.operation == .closeVersion { announcesCommits = true }
+        if request.transaction != nil, database.level < clusterLevel { database.record(clusterLevel) }
         if !request.operation.isWrite {
             // The clock is read here and now: a process that was stopped must see that its lease has run out.
             if let index = consensus.leaseReadIndex(group, now: clock.nanoseconds), index <= appliedIndex {
@@ -262,7 +265,9 @@ public final class DataGroup {
     ///
     /// The meta group's writes are few and small, and dropping a collection is one of them.
     private func refusal(of operation: GroupOperation, _ room: WriteRoom) -> GroupFailure? {
-        switch room {
+        // Others wait for the end of a staged transaction, and it takes no more room than its writes had.
+        if operation == .finish || operation == .outcome, case .none = room { return nil }
+        return switch room {
         case .ample: nil
         case .moving: .notLeader(hint: nil)
         case .deletesOnly(let reason):
@@ -291,15 +296,17 @@ public final class DataGroup {
     ) {
         let isElsewhere = request.operation != .closeVersion && readers?.takesOver() ?? false
         let began = clock.nanoseconds
-        let evaluation = database.evaluate(request, context, mode: readMode, isElsewhere: isElsewhere)
+        var course = Course()
+        let evaluation = database.evaluate(request, context, mode: readMode, isElsewhere: isElsewhere, course: &course)
         if case .answer(let answer) = evaluation.outcome, evaluation.restsOn <= database.appliedPosition {
-            completion(answer.result)
+            completion(stamped(answer.result, for: request, course))
             // What it took to send a large document on counts, too.
             let ended = noteWork(on: request, from: began)
             if ended &- began > Self.slowReadNanoseconds { slowReads[request.collection] = ended }
             return
         }
         let waiting = Waiting(request, noteWork(on: request, from: began), completion)
+        waiting.course = course
         guard room.admit(waiting, within: options) else {
             if case .deferred(let read) = evaluation.outcome { database.abandon(read) }
             return refuse(waiting)
@@ -315,7 +322,8 @@ public final class DataGroup {
         let began = clock.nanoseconds
         let evaluation = database.evaluate(
             waiting.request, context, mode: mode ?? readMode, prepared: waiting.prepared,
-            share: share(beginningAt: began))
+            share: share(beginningAt: began), course: &waiting.course)
+        if exchange(&waiting.course.startsOver, with: false) { waiting.prepared = nil }
         noteShare(of: waiting, evaluation, from: began, to: noteWork(on: waiting.request, from: began))
         if evaluation.wrote {
             waiting.place = 0
@@ -369,6 +377,7 @@ public final class DataGroup {
                 let isApplied = evaluation.restsOn <= database.appliedPosition
                 room.seat(waiting, until: isApplied ? .turn : .applied(evaluation.restsOn))
             }
+        case .blocked(let id): block(waiting, by: id)
         case .deferred(let read): runDeferred(read, for: waiting)
         }
     }
@@ -416,7 +425,18 @@ public final class DataGroup {
     func finish(_ waiting: Waiting, _ result: Result<GroupReply, GroupFailure>) {
         if waiting.isLarge { largeWritePace.underWay -= 1 }
         room.release(waiting)
-        waiting.completion(result)
+        waiting.completion(stamped(result, for: waiting.request, waiting.course))
+    }
+
+    /// Gives a reply the group's time, if its request had one, and what became of its transaction.
+    @inline(__always)
+    private func stamped(
+        _ result: Result<GroupReply, GroupFailure>, for request: GroupRequest, _ course: Course
+    ) -> Result<GroupReply, GroupFailure> {
+        guard request.time != .zero, case .success(var reply) = result else { return result }
+        reply.time = database.appliedVersion
+        reply.transaction = request.transaction.map(course.mark)
+        return .success(reply)
     }
 
     /// Answers at the next flush, because the host is at work.

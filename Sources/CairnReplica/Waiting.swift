@@ -9,6 +9,7 @@ final class Waiting {
     let completion: (Result<GroupReply, GroupFailure>) -> Void
     /// What was found out about a write, for its next evaluation.
     var prepared: PreparedWrite?
+    var course = Course()
     /// Whether nobody waits for the answer any more.
     var isInterrupted = false
     /// Whether it counts among the loop's large writes.

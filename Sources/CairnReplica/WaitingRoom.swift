@@ -24,6 +24,8 @@ struct WaitingRoom {
         case room
         /// That entry of the log is applied, so a read sees all that was acknowledged before it came.
         case index(LogIndex)
+        /// That transaction has ended, or the request has waited long enough. Then it waits as for ``term``.
+        case end(of: SessionStamp)
     }
 
     /// What a leader can lose. It loses its tip with its office, and also when the log refuses an entry.
@@ -61,6 +63,7 @@ struct WaitingRoom {
     private var forTurn: Deque<Waiting> = []
     private var forRoom: Deque<Waiting> = []
     private var forIndex: [(index: LogIndex, waiting: Waiting)] = []
+    private(set) var forTransaction: [SessionStamp: [Waiting]] = [:]
     private var watches: [(number: UInt64, watch: Watch)] = []
     private var lastPlace: UInt64 = 0
     private var lastWatch: UInt64 = 0
@@ -93,6 +96,7 @@ struct WaitingRoom {
         case .term: forTerm.append(waiting)
         case .turn: forTurn.append(waiting)
         case .index(let index): forIndex.append((index, waiting))
+        case .end(let id): forTransaction[id, default: []].append(waiting)
         case .room:
             // A write that had its turn, went to the readers, and finds the room taken gets its old place back. From
             // the end of the queue the same could happen to it again and again.
@@ -131,12 +135,27 @@ struct WaitingRoom {
         return forIndex.filter { $0.index <= index }.map(\.waiting)
     }
 
+    /// Lets those go on that wait for a transaction, in the order in which they came.
+    mutating func wake(after id: SessionStamp) { forTerm += forTransaction.removeValue(forKey: id) ?? [] }
+
+    /// The same for some of those that wait for any.
+    mutating func wake(where isMeant: (Waiting) -> Bool) {
+        for id in forTransaction.keys.sorted() {
+            let all = forTransaction[id] ?? []
+            let staying = all.filter { !isMeant($0) }
+            guard staying.count < all.count else { continue }
+            forTerm += all.filter(isMeant)
+            forTransaction[id] = staying.isEmpty ? nil : staying
+        }
+    }
+
     // MARK: - Who may not
 
     /// The large write with that token, while it waits for its next share.
     func pausedWrite(token: UInt64) -> Waiting? {
         held.first { $0.answer == nil && $0.waiting.request.token == token }?.waiting
             ?? forTurn.first { $0.request.token == token } ?? forRoom.first { $0.request.token == token }
+            ?? forTransaction.values.joined().first { $0.request.token == token }
     }
 
     /// Those that wait for room. It may take long until there is some, and on a full disk there is none.
@@ -153,6 +172,7 @@ struct WaitingRoom {
     mutating func evict(after loss: Loss) -> [(waiting: Waiting, mayHaveActed: Bool)] {
         switch loss {
         case .tip:
+            wake { _ in true }
             defer { (held, forTurn, forRoom) = ([], [], []) }
             return held.map { ($0.waiting, true) } + (forTurn + forRoom).map { ($0, $0.isBegun) }
         case .office:
@@ -197,7 +217,9 @@ struct WaitingRoom {
 
     /// Traps unless the invariants hold, and nobody waits for what the replica has lost. O(requests).
     func checkInvariants(hasTip: Bool, hasOffice: Bool) {
-        let seated = held.map(\.waiting) + forTerm + forTurn + forRoom + forIndex.map(\.waiting)
+        let seated =
+            held.map(\.waiting) + forTerm + forTurn + forRoom + forIndex.map(\.waiting)
+            + forTransaction.values.joined()
         precondition(Set(seated.map(ObjectIdentifier.init)).count == seated.count, "a request is in two queues")
         precondition(seated.count <= count, "\(seated.count) requests wait, and \(count) are counted")
         let bytes = seated.reduce(0) { $0 + $1.byteCount }
@@ -206,7 +228,9 @@ struct WaitingRoom {
         precondition(
             zip(held, held.dropFirst()).allSatisfy { $0.position <= $1.position }, "positions are out of order")
         precondition(zip(forRoom, forRoom.dropFirst()).allSatisfy { $0.place < $1.place }, "places are out of order")
-        precondition(hasTip || held.isEmpty && forTurn.isEmpty && forRoom.isEmpty, "requests wait for a lost tip")
+        precondition(
+            hasTip || held.isEmpty && forTurn.isEmpty && forRoom.isEmpty && forTransaction.isEmpty,
+            "requests wait for a lost tip")
         precondition(hasOffice || forTerm.isEmpty, "writes wait for a term on a follower")
     }
 }

@@ -69,6 +69,7 @@ public final class RouterNode: Service {
             ).start(on: $0, group: group)
         }
         logger.info("router is up", metadata: ["client": "\(endpoint)", "nodes": "\(layout.nodes.count)"])
+        reasonsToLook.yield()
         let following = Task {
             for await _ in looks {
                 await look(shared: shared, loops: loops, on: group.next())
@@ -96,6 +97,11 @@ public final class RouterNode: Service {
 
     /// Asks whether nodes have come or gone.
     private func look(shared: NodeShared, loops: [NodeLoop], on eventLoop: any EventLoop) async {
+        if await loops[0].level < Level.known.upperBound,
+            let level = await ClusterDiscovery.level(of: shared.layout, credentials: address.credentials, on: eventLoop)
+        {
+            for loop in loops { await loop.adopt(min(level, Level.known.upperBound)) }
+        }
         guard
             let layout = await ClusterDiscovery.layout(
                 newerThan: shared.layout, credentials: address.credentials, on: eventLoop),

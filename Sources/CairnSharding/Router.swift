@@ -30,6 +30,9 @@ public final class Router {
 
     var shardMap = ShardMap()
     var cursors = CursorTable()
+    /// The last transaction of each session.
+    var transactions: [SessionStamp: RouterTransaction] = [:]
+    package internal(set) var transactionCounts = TransactionCounts()
     var readMemory = ReadMemory()
     /// How far the index builds have come that commands of this router wait for.
     public internal(set) var indexBuilds = IndexBuildTable()
@@ -66,6 +69,9 @@ public final class Router {
     /// Changes after how long a cursor that nobody asks for is closed.
     public func setCursorTimeout(nanoseconds: UInt64) { options.cursorIdleNanoseconds = nanoseconds }
 
+    /// Changes after how long a transaction is aborted.
+    public func setTransactionLifetime(nanoseconds: UInt64) { options.transactionNanoseconds = nanoseconds }
+
     /// How many cursors clients hold open.
     public var openCursors: Int { cursors.count }
 
@@ -86,8 +92,9 @@ public final class Router {
         for cursor in cursors.remove(ofSessions: ids, where: isMeant) { closeAtGroups(cursor) }
     }
 
-    /// Closes the cursors that were opened with an account that does not hold any more.
-    package func closeCursors(where isVoid: (Account) -> Bool) {
+    /// Ends the cursors and transactions that were begun with an account that does not hold any more.
+    package func endWork(where isVoid: (Account) -> Bool) {
+        abortTransactions(where: isVoid)
         for cursor in cursors.remove(where: isVoid) { closeAtGroups(cursor) }
     }
 
@@ -99,18 +106,23 @@ public final class Router {
 
     /// Carries out a command and returns the whole reply: `ok: 1`, or `ok: 0` with MongoDB's code and a sentence.
     public func run(_ command: ClientCommand) async -> Document {
-        var command = command
         switch await runSingle(command) {
         case .reply(let reply)?: return owned(reply, by: command)
-        case .startOver(let again)?: command = again
-        case nil: break
+        case .startOver(let again)?: return await carryOut(again, in: nil)
+        case nil: return command.isIsolated ? await runIsolated(command) : await carryOut(command, in: nil)
         }
+    }
+
+    /// The long way of a command.
+    func carryOut(_ command: ClientCommand, in transaction: RouterTransaction?) async -> Document {
+        var command = command
         do throws(QueryError) {
             guard let declaration = command.declaration else {
                 throw QueryError(.commandNotFound, "no such command: '\(command.name)'")
             }
             let specification = declaration.specification
             command.context = try context(of: command, specification)
+            command.context.transaction = transaction
             try Router.admit(command, specification)
             do throws(QueryError) {
                 return owned(try await declaration.run(self, command), by: command)
@@ -153,10 +165,6 @@ public final class Router {
     }
 
     private static func admit(_ command: ClientCommand, _ specification: CommandSpecification) throws(QueryError) {
-        if command.body["startTransaction"] != nil || command.body["autocommit"] != nil {
-            throw QueryError(
-                .commandNotSupported, "transactions over several documents are not supported by this version of Cairn")
-        }
         try specification.check(database: command.database)
         if specification.effect == .writes, specification.collection(of: command.body) == Router.systemProfile {
             throw QueryError(.invalidNamespace, "cannot write to '\(command.database).\(Router.systemProfile)'")
@@ -164,8 +172,10 @@ public final class Router {
     }
 
     /// To be called about once a second: closes cursors that nobody asks for any more, and those of sessions that have
-    /// expired.
+    /// expired, and aborts transactions whose time is over.
     public func tick() {
+        expireTransactions()
+        keepTransactions()
         for cursor in cursors.removeIdle(now: clock.nanoseconds, after: options.cursorIdleNanoseconds) {
             closeAtGroups(cursor)
         }

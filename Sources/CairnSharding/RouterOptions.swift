@@ -1,3 +1,4 @@
+import CairnDefects
 import CairnQuery
 
 /// How a router behaves. Times are nanoseconds, sizes bytes.
@@ -48,6 +49,12 @@ public struct RouterOptions: Sendable {
     public var requestDocumentsMax = 2_500
     /// How long a command that does not have to wait keeps the loop to itself.
     public var turnNanoseconds: UInt64 = 1_000_000
+
+    /// A transaction that is open for longer is aborted. The groups have a limit of their own.
+    public var transactionNanoseconds: UInt64 = 60_000_000_000
+
+    /// Deliberate bugs, for the tests of the tests.
+    public var defects = Defects()
 
     public init() {}
 }

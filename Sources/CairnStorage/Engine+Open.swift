@@ -97,7 +97,8 @@ extension Engine {
                 }
                 Self.insert(record.batch, record.version, into: memtable)
                 mark = record.mark
-                version = record.version
+                // Late writes are below the versions before them.
+                version = max(version, record.version)
                 sequence = record.sequence
             }
         memtable.freeze()

@@ -11,14 +11,18 @@ extension Engine {
     ///   - version: Not below ``lastVersion``, and above it for a batch with range deletions. A second batch at the same
     ///     version replaces what the first one wrote, also for readers who look already.
     ///   - mark: The owner's position (an applied index); not below ``mark``.
+    ///   - late: Writes that take effect at older versions, below `version` and without range deletions. Each key of
+    ///     them must have no newer version here, and its owner keeps readers away from it until this returns. After a
+    ///     failure or a crash they may be there without the batch; to apply them again does no harm.
     /// - Throws: ``StorageError``; the batch then was not applied and will not appear after a restart. Only with `.synced`
     ///   and code `failed` is the outcome unknown.
     public func apply(
-        _ batch: WriteBatch, at version: Version, mark: UInt64, durability: Durability = .buffered
+        _ batch: WriteBatch, at version: Version, mark: UInt64, late: [(batch: WriteBatch, version: Version)] = [],
+        durability: Durability = .buffered
     ) throws(StorageError) {
         try checkWritable()
         let sequence = try locked { writer throws(StorageError) in
-            try apply(batch, version, mark, &writer)
+            try apply(batch, version, mark, late, &writer)
             return writer.log.sequence
         }
         memory.relieve()
@@ -44,7 +48,7 @@ extension Engine {
         try holdBack(batch.byteCount)
         let (version, sequence) = try locked { writer throws(StorageError) in
             let version = Version(writer.version + 1)
-            try apply(batch, version, writer.mark + 1, &writer)
+            try apply(batch, version, writer.mark + 1, [], &writer)
             return (version, writer.log.sequence)
         }
         memory.relieve()
@@ -54,7 +58,8 @@ extension Engine {
     }
 
     private func apply(
-        _ batch: WriteBatch, _ version: Version, _ mark: UInt64, _ writer: inout WriterState
+        _ batch: WriteBatch, _ version: Version, _ mark: UInt64, _ late: [(batch: WriteBatch, version: Version)],
+        _ writer: inout WriterState
     ) throws(StorageError) {
         guard version.rawValue >= writer.version, version > .zero, mark >= writer.mark else {
             throw StorageError(
@@ -65,8 +70,17 @@ extension Engine {
             throw StorageError(
                 .invalidArgument, "a range deletion needs a version of its own, above \(writer.version)")
         }
+        guard late.allSatisfy({ $0.version > .zero && $0.version < version && $0.batch.rangeDeletions == 0 }) else {
+            throw StorageError(.invalidArgument, "late writes are below their batch's version, and delete no range")
+        }
         if options.wal == .enabled {
+            for (batch, version) in late { try append(batch, version, writer.mark, &writer) }
             try append(batch, version, mark, &writer)
+        }
+        for (batch, version) in late {
+            Self.endWatches(changedBy: batch, &writer)
+            Self.insert(batch, version.rawValue, into: writer.active)
+            writer.userBytes += UInt64(batch.byteCount)
         }
         Self.insert(batch, version.rawValue, into: writer.active)
         writer.mark = mark

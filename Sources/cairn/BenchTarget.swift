@@ -7,7 +7,7 @@ import NIOCore
 /// The cluster under measurement and the ways into it.
 struct BenchTarget {
     private let clients: [BenchConnection]
-    private let control: CairnClient
+    let control: CairnClient
     /// Whether the documents are in one Raft group, instead of spread over all.
     private let isInOneGroup: Bool
     static let database = "bench"

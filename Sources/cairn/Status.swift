@@ -40,6 +40,7 @@ struct Status: AsyncParsableCommand {
                     if let warning = status.warningOfFewCopies(address: ConnectionString.redacted(address)) {
                         print("\n\(warning)")
                     }
+                    if let transactions = status.textOfTransactions { print("\n\(transactions)") }
                     for node in status.nodes {
                         for warning in node.reply?["warnings"]?.asArray ?? [] {
                             print("warning: node \(node.id): \(warning.stringValue ?? "")")
@@ -88,6 +89,29 @@ extension ClusterStatus {
         let older = said.filter { $0.newest < newest }.map { "\($0.id)" }.joined(separator: ", ")
         guard !older.isEmpty else { return "cluster level \(level)" }
         return "cluster level \(level); level \(newest) is not known to node \(older)"
+    }
+
+    /// The transactions that others wait for, or that are older than a second; nil when there are none.
+    fileprivate var textOfTransactions: String? {
+        let all: [Value] = nodes.flatMap { Array($0.reply?["transactions"]?.asArray ?? []) }
+        let held = all.compactMap(\.asDocument).filter { (one: Document) in
+            let milliseconds: Int64 = one["millis"]?.int64Exactly ?? .max
+            return milliseconds > 1_000 || one["waiting"]?.isTruthy == true
+        }
+        guard !held.isEmpty else { return nil }
+        var table = Table(
+            ["transaction", "group", "state", "ms", "locks", "waiting", "in", "who waits"], numbers: [1, 3, 4, 5])
+        for one in held.prefix(20) {
+            func cell(_ name: String) -> String {
+                one[name]?.stringValue ?? one[name]?.int64Exactly?.description ?? "-"
+            }
+            func list(_ name: String) -> String {
+                one[name]?.asArray?.compactMap(\.stringValue).joined(separator: ", ") ?? ""
+            }
+            table.add(
+                ["id", "group", "state", "millis", "locks", "waiting"].map(cell) + ["namespaces", "waiters"].map(list))
+        }
+        return table.text
     }
 
     /// Two tables, of the nodes and of the groups, and the level.

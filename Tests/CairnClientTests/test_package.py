@@ -19,6 +19,7 @@ PAGES = [ROOT / "README.md", ROOT / "Sources/cairn/Cairn.docc/SwiftClient.md"]
 CLIENT_MODULES = {
     "CairnBSON",
     "CairnClient",
+    "CairnDefects",
     "CairnIdentifiers",
     "CairnProtocol",
     "CairnQuery",

@@ -140,13 +140,12 @@ import Testing
 
     @Test func A52_requestsOfAnotherFormatOrOperationAreRefusedByName() throws {
         let bytes = GroupRequest(.find, collection: CollectionID(1)).encoded()
-        for (position, words) in [(0, "request format 200"), (1, "operation 200"), (2, "request flags 200")] {
+        for (position, words) in [(0, "request format 200"), (1, "operation 200")] {
             var other = bytes
             other[position] = 200
             let error = #expect(throws: ProtocolError.self) { try GroupRequest(decoding: other[...]) }
             #expect(
-                error?.description.contains("\(words) is not known") == true
-                    || error?.description.contains("\(words) are not known") == true)
+                error?.description.contains("\(words) is not known") == true)
         }
     }
 }

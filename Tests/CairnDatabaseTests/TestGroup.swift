@@ -135,7 +135,7 @@ final class TestGroup {
         switch evaluation.outcome {
         case .answer(let answer): return answer
         case .unfinished(let progress): prepared = progress
-        case .again, .deferred: break
+        case .again, .deferred, .blocked: break
         }
         return nil
     }

@@ -29,6 +29,41 @@ private struct Stone: Codable, Equatable, Sendable {
         }
     }
 
+    @Test func transactionsThatMeetAreRunAgainAndOneThatThrowsOrIsCancelledLeavesNothing() async throws {
+        struct Regret: Error {}
+        try await withNode { address in
+            let client = try await CairnClient.connect(to: address)
+            let stones = client.database("hill").collection("stones", of: Stone.self)
+            try await stones.insertOne(Stone(_id: 1, kind: "slate", weight: 0, marks: []))
+            @Sendable func addOne(_ session: Transaction) async throws {
+                let weight = try await session.collection(stones).findOne(["_id": 1])?.weight ?? 0
+                try await session.collection(stones).updateOne(["_id": 1], ["$set": ["weight": .double(weight + 1)]])
+                try await session.database("valley").collection("log").insertOne(["weight": .double(weight)])
+            }
+            try await withThrowingDiscardingTaskGroup { group in
+                for _ in 0..<20 { group.addTask { try await client.withTransaction(isolation: .serializable, addOne) } }
+            }
+            await #expect(throws: Regret.self) {
+                try await client.withTransaction { session in
+                    try await addOne(session)
+                    throw Regret()
+                }
+            }
+            let cancelled = Task {
+                try await client.withTransaction { session in
+                    try await addOne(session)
+                    unsafe withUnsafeCurrentTask { unsafe $0?.cancel() }
+                }
+            }
+            await #expect(throws: CancellationError.self) { try await cancelled.value }
+            // Their locks are free, or this would wait for a minute.
+            try await stones.updateOne(["_id": 1], ["$set": ["kind": "flint"]], timeout: .seconds(5))
+            #expect(try await stones.findOne(["_id": 1])?.weight == 20)
+            #expect(try await client.database("valley").collection("log").count() == 20)
+            await client.close()
+        }
+    }
+
     @Test func codableValuesComeBackAsTheyWere() async throws {
         try await withNode { address in
             let client = try await CairnClient.connect(to: address)

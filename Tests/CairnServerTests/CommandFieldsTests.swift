@@ -93,7 +93,8 @@ import Testing
         arguments: [
             (["ping": 1, "apiVersion": "2"], 322), (["ping": 1, "apiStrict": true], 4_886_600),
             (["ping": 1, "apiVersion": 1], 14), (["ping": 1, "maxTimeMS": -1], 2),
-            (["ping": 1, "readConcern": ["level": "x"]], 9), (["ping": 1, "readConcern": ["level": "snapshot"]], 72),
+            (["ping": 1, "readConcern": ["level": "x"]], 9),
+            (["ping": 1, "readConcern": ["atClusterTime": .timestamp(Timestamp(rawValue: 1))]], 72),
             (["ping": 1, "writeConcern": ["w": true]], 9), (["ping": 1, "writeConcern": ["v": 1]], 40415),
             (["ping": 1, "lsid": 5], 14),
         ] as [(Document, Int32)])

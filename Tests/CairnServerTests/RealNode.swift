@@ -15,7 +15,7 @@ func withNode(_ body: (String) async throws -> Void) async throws {
     while true {
         attempt += 1
         let port = Int.random(in: 20_000...31_000)
-        var configuration = NodeConfiguration(standaloneIn: directory.path, port: port)
+        var configuration = NodeConfiguration(standaloneIn: directory.path + "/\(attempt)", port: port)
         configuration.heartbeatMilliseconds = 50
         configuration.electionTimeoutMilliseconds = 300
         var logger = Logger(label: "test")

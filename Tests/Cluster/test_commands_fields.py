@@ -125,7 +125,7 @@ def test_read_concern_levels(db, level):
 @pytest.mark.parametrize(
     "concern, code",
     [
-        ({"level": "strong"}, 9), ({"level": 5}, 14), ({"level": "snapshot"}, 72), ({"depth": 1}, 72), ("local", 9),
+        ({"level": "strong"}, 9), ({"level": 5}, 14), ({"depth": 1}, 72), ("local", 9),
         ({"afterClusterTime": 5}, 14),
     ])
 def test_read_concerns_that_mean_nothing_are_refused(db, concern, code):

@@ -244,9 +244,6 @@ def test_mistakes_get_mongodb_codes(db):
     with pytest.raises(OperationFailure) as error:
         db.c.update_one({"_id": 1}, {"$set": {"_id": 2}})
     assert error.value.code == 66
-    with pytest.raises(OperationFailure) as error:
-        db.client.start_session().with_transaction(lambda s: db.c.insert_one({}, session=s))
-    assert error.value.code in (20, 115, 263)
 
 
 def test_a_retried_write_is_applied_once(cluster, db):

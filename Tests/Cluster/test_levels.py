@@ -8,6 +8,7 @@ import time
 
 import pytest
 from conftest import Cluster, raw_command
+from pymongo.errors import OperationFailure
 
 
 def wait_until(condition, seconds=30):
@@ -105,3 +106,21 @@ def test_a_node_that_missed_the_rise_is_turned_away_by_name_until_it_is_upgraded
     restart(cluster, 3, at_level=2)
     wait_until(lambda: level(cluster, 3) == 2)
     assert cluster.node(3).upgrade.numbers.find_one() == {"_id": 1}
+
+
+def test_transactions_wait_for_their_level(old_cluster):
+    cluster = old_cluster
+
+    def insert():
+        client = cluster.node(1)
+        with client.start_session() as session:
+            documents = [{"_id": n} for n in range(20)]
+            session.with_transaction(lambda _: client.upgrade.numbers.insert_many(documents, session=session))
+
+    with pytest.raises(OperationFailure, match="need cluster level 3"):
+        insert()
+    for node in (1, 2, 3):
+        restart(cluster, node, at_level=3)
+    wait_until(lambda: all(level(cluster, node) == 3 for node in (1, 2, 3)))
+    insert()
+    assert cluster.node(2).upgrade.numbers.count_documents({}) == 20

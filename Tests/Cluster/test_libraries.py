@@ -328,3 +328,59 @@ def test_celery_keeps_its_results(cluster):
     assert again.get(timeout=5) == 6
     again.forget()
     assert stored.count_documents({"_id": results[3].id}) == 0
+
+
+def test_the_transactions_of_beanie(cluster):
+    import beanie
+    import pymongo
+
+    class Wallet(beanie.Document):
+        coins: int
+
+    async def program():
+        client = pymongo.AsyncMongoClient(cluster.uri)
+        await beanie.init_beanie(client.wallets, document_models=[Wallet])
+        async with client.start_session() as session:
+            async with await session.start_transaction():
+                wallet = await Wallet(coins=1).insert(session=session)
+                await wallet.inc({Wallet.coins: 2}, session=session)
+            with pytest.raises(ZeroDivisionError):
+                async with await session.start_transaction():
+                    await Wallet.find(Wallet.coins == 3).delete(session=session)
+                    raise ZeroDivisionError
+        assert [wallet.coins async for wallet in Wallet.find_all()] == [3]
+        await client.close()
+
+    asyncio.run(program())
+
+
+def test_atomic_of_django(cluster):
+    import django
+    from django.conf import settings
+
+    database = {"ENGINE": "django_mongodb_backend", "HOST": cluster.uri, "NAME": "django"}
+    settings.configure(DATABASES={"default": database}, DEFAULT_AUTO_FIELD="django_mongodb_backend.fields.ObjectIdAutoField")
+    django.setup()
+    from django.db import IntegrityError, connection, models
+    from django_mongodb_backend import transaction
+
+    class Seat(models.Model):
+        number = models.IntegerField(unique=True)
+        guest = models.CharField(max_length=20)
+
+        class Meta:
+            app_label = "theatre"
+
+    with connection.schema_editor() as editor:
+        editor.create_model(Seat)
+    told = []
+    with transaction.atomic():
+        Seat.objects.bulk_create(Seat(number=number) for number in range(3))
+        assert Seat.objects.filter(number__gt=0).update(guest="Ada") == 2
+        transaction.on_commit(lambda: told.append(Seat.objects.count()))
+    with pytest.raises(IntegrityError), transaction.atomic():
+        Seat.objects.filter(number=0).delete()
+        Seat.objects.create(number=1)
+    assert told == [3]
+    assert list(Seat.objects.order_by("number").values_list("guest", flat=True)) == ["", "Ada", "Ada"]
+    connection.close_pool()

@@ -170,7 +170,7 @@ class Reader:
         with contextlib.redirect_stdout(io.StringIO()) as printed:
             exec(self.on_own_ports(code), self.session)  # noqa: S102
         assert printed.getvalue().splitlines() == re.findall(
-            r"^print\(.*\)  # (.*)$", code, re.MULTILINE
+            r"^ *print\(.*\)  # (.*)$", code, re.MULTILINE
         ), code
 
     def leave(self):

@@ -1,5 +1,6 @@
 """What scripts/cluster and the executable promise to people and to other programs."""
 
+import json
 import re
 import socket
 import subprocess
@@ -110,12 +111,21 @@ def test_a_router_without_data_serves_drivers(cluster):
             assert client.routed.stones.count_documents({}) == 500
             cluster.run("kill", 1)
             assert client.routed.stones.count_documents({}) == 500
-            client.routed.stones.insert_one({"_id": 1000})
+            with client.start_session() as session:
+                session.with_transaction(lambda _: client.routed.stones.insert_one({"_id": 1000}, session=session))
+            assert client.routed.stones.count_documents({}) == 501
         router.terminate()
         assert router.wait(timeout=20) == 0
     finally:
         if router.poll() is None:
             router.kill()
+
+
+def test_bench_runs_its_transactions(cluster):
+    workloads = ["tpcb", "threeWrites", "commitOneGroup", "commitTwoGroups"]
+    done = run(executable(cluster), "bench", *workloads, "--address", cluster.addresses[0], "--seconds", "0.3", "--connections", "4", "--json")
+    rows = json.loads(done.stdout.splitlines()[-1])["rows"]
+    assert [(row["errors"], row["documents"] > 0) for row in rows] == [(0, True)] * 4
 
 
 def test_bench_prints_its_table(cluster):

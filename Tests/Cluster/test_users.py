@@ -339,6 +339,20 @@ def test_E13_a_right_that_is_taken_away_ends_on_connections_cursors_and_operatio
     assert code(lambda: list(cursor)) in (13, 18, 43, 237)
 
 
+def test_E12_E13_a_transaction_has_its_users_rights_and_ends_with_them(closed, shop):
+    name = closed.user(privileges=[(shop.name, "stones", ["insert"])])
+    client = closed.login(name, 3)
+    database = client[shop.name]
+    with client.start_session() as session:
+        session.start_transaction()
+        database.stones.insert_one({"_id": "new"}, session=session)
+        assert code(lambda: database.stones.find_one(session=session)) == 13
+        closed.owner.admin.command("revokeRolesFromUser", name, roles=[name])
+        # It waits for the lock.
+        shop.stones.insert_one({"_id": "new"})
+        assert code(session.commit_transaction) == 251
+
+
 def test_E13_a_right_that_is_granted_holds_at_once_and_ends_no_cursor(closed, shop):
     name = closed.user(f"read@{shop.name}")
     stones = closed.login(name, 2)[shop.name].stones

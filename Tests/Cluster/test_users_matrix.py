@@ -186,6 +186,8 @@ FOR_ANYONE = {"hello", "isMaster", "ping", "saslStart", "saslContinue", "logout"
 FOR_ANYONE |= {"authenticate", "connectionStatus", "buildInfo"}
 # They are about the caller's own cursors and sessions, or say what any driver has to know.
 FOR_ANY_USER = {
+    "abortTransaction",
+    "commitTransaction",
     "whatsmyuri",
     "listCommands",
     "getLastError",

@@ -95,6 +95,11 @@ def write(db):
     db.renamed_before.rename("renamed")
     db.dropped.insert_one({"_id": 1})
     db.dropped.drop()
+    db.command("dropAllUsersFromDatabase")
+    db.command("dropAllRolesFromDatabase")
+    right = {"resource": {"db": db.name, "collection": "plain"}, "actions": ["insert"]}
+    db.command("createRole", "filler", privileges=[right], roles=["read"])
+    db.command("createUser", "ada", pwd="granite", roles=["filler"])
 
 
 def digest(documents):
@@ -122,6 +127,8 @@ def read(db):
         if info["type"] != "view":
             seen[f"{name}: indexes"] = plain_json(sorted(collection.list_indexes(), key=lambda index: index["name"]))
             seen[f"{name}: valid"] = db.command("validate", name).get("valid")
+    users = db.command("usersInfo", "ada", showPrivileges=True)["users"]
+    seen["users"] = [plain_json({name: user[name] for name in ("roles", "mechanisms", "inheritedRoles")}) for user in users]
     plain = db.plain
     answers = {
         "by int": plain.find({"int": {"$gte": 17, "$lt": 40}}).hint("by int"),

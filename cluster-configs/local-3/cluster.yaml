@@ -35,7 +35,7 @@ node:
   # Whether tests may cut the node off from its peers and make its commands fail. Not for production.
   # test-commands: false
   # The newest level that the node says it knows. A lower one keeps the way back to an older release open.
-  # level: 2
+  # level: 3
 
 raft:
   # Milliseconds between a leader's heartbeats (10 to 1,000).
@@ -73,6 +73,8 @@ storage:
   compaction-bytes-per-second: 0
   # Seconds between two passes over the indexes with expireAfterSeconds, which delete what is past.
   ttl-sleep-seconds: 60
+  # Seconds for which snapshot reads can go back. What was overwritten stays on the disk for as long.
+  # history-seconds: 75
 
 # Without these, whoever reaches a port owns the data. Sources/cairn/Cairn.docc/Security.md closes a cluster.
 # security:

@@ -65,6 +65,8 @@ storage:
   compaction-bytes-per-second: 0
   # Seconds between two passes over the indexes with expireAfterSeconds, which delete what is past.
   ttl-sleep-seconds: 60
+  # Seconds for which snapshot reads can go back. What was overwritten stays on the disk for as long.
+  # history-seconds: 75
 
 log:
   # trace, debug, info, notice, warning, error or critical

@@ -15,6 +15,7 @@ install_packages() {
     compare) wanted+=(python3 etcd-server nghttp2-client postgresql) ;;
     bench-replication) wanted+=(python3 etcd-server nghttp2-client) ;;
     bench-documents) wanted+=(python3 python3-venv postgresql) ;;
+    bench-transactions) wanted+=(python3 postgresql etcd-server nghttp2-client) ;;
     bench-storage) wanted+=(python3 rocksdb-tools) ;;
     bench-groups | bench-growth | bench-background | bench-security) wanted+=(python3 python3-venv) ;;
     faults)

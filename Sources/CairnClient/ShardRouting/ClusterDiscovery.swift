@@ -52,6 +52,20 @@ public enum ClusterDiscovery {
         return nil
     }
 
+    /// The cluster's level, as the first node to answer knows it; nil for one that names none.
+    package static func level(
+        of layout: ClusterLayout, credentials: Credentials?, on eventLoop: any EventLoop
+    ) async -> Level? {
+        for node in layout.nodes {
+            guard let address = try? ConnectionString(node: node.clientAddress, as: credentials),
+                let reply = try? await ask(
+                    address, ["cairnLayout": 1, "$db": "admin"], on: eventLoop, timeout: layoutWithin)
+            else { continue }
+            return reply["level"]?.int64Exactly.flatMap(UInt16.init(exactly:)).map(Level.init)
+        }
+        return nil
+    }
+
     /// The first of these hosts that answers a ping.
     static func firstAlive(
         of addresses: [String], as credentials: Credentials? = nil, on eventLoop: any EventLoop

@@ -109,7 +109,7 @@ struct Catalog {
             }
             ceiling = max(ceiling, Version(rawValue: number))
         case .level: level = try Level(stored: value)
-        case .session, .appliedTerm, .appliedConfiguration, .totalsTrust: break
+        case .session, .appliedTerm, .appliedConfiguration, .totalsTrust, .staged, .stagedPart: break
         case nil: throw DatabaseError(.corruption, "a key of the system space is not known: \(Array(key))")
         }
     }

@@ -32,7 +32,7 @@ extension Evaluator {
                 if !index.flags.contains(.abandoned) { changes.newFlags.append((index.id, .abandoned)) }
                 continue
             }
-            let first = changes.written.count
+            let (first, removedBefore) = (changes.written.count, changes.removed.count)
             let before = try old.map { try index.entries(of: $0, record: record, bytesMax: bytesMax).entries } ?? []
             if let new {
                 let isMultikey = try index.appendEntries(
@@ -40,7 +40,14 @@ extension Evaluator {
                 if isMultikey, !index.isMultikey { changes.newFlags.append((index.id, .multikey)) }
             }
             if !before.isEmpty { keepDifference(from: before, since: first, in: &changes) }
-            guard index.descriptor.isUnique, let new else { continue }
+            guard index.descriptor.isUnique else { continue }
+            if hasTransactions {
+                // A value that is given up is not free before the commit.
+                for entry in changes.written[first...].map(\.key) + changes.removed[removedBefore...] {
+                    try lock(Array(index.uniquePart(of: entry, record: record)), in: collection)
+                }
+            }
+            guard let new else { continue }
             for entry in changes.written[first...] where try isTaken(index, entry.key, record: record) {
                 throw index.duplicate(entry.key, of: new, namespace: collection.descriptor.namespace)
             }

@@ -21,7 +21,7 @@ extension GroupDatabase {
             version <= evaluator.clock.last
                 || VersionClock.milliseconds(of: version) <= context.nowMilliseconds + Self.aheadMillisecondsMax
         else { throw GroupFailure.unavailable("version \(version) is too far ahead of this node's clock") }
-        let (last, position) = try evaluator.close(version)
+        let (last, position) = try evaluator.close(version, context)
         return Evaluation(
             .answer(.reply(GroupReply(ClosedVersionReply(last: last)))), restsOn: position)
     }

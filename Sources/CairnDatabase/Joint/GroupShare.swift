@@ -10,6 +10,7 @@ public struct GroupShare: Sendable {
     let options: GroupDatabaseOptions
     let damageMet: DamageMet
     let totalsEra: UInt64?
+    let unsettled: StagedTransactions.Unsettled
 }
 
 /// The first damage that somebody met who reads a tablet on another thread.
@@ -31,6 +32,6 @@ extension GroupDatabase {
     public var share: GroupShare {
         GroupShare(
             group: group, engine: engine, catalog: catalog, options: options, damageMet: damageMet,
-            totalsEra: totalsTrust.era)
+            totalsEra: totalsTrust.era, unsettled: staged.unsettled)
     }
 }

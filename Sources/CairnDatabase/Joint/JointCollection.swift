@@ -16,7 +16,8 @@ struct JointCollection: Sendable {
 
     /// A group that nothing was written to yet may not know the collection. Before it could lose slots it would have to.
     ///
-    /// - Throws: ``GroupFailure`` when a replica knows the collection by another epoch, or while it moves.
+    /// - Throws: ``GroupFailure`` when a replica knows the collection by another epoch, while it moves, or
+    ///   while a transaction over several groups writes to it.
     init(
         _ id: CollectionID, epoch: UInt64, in shares: [GroupShare], at version: Version
     ) throws(GroupFailure) {
@@ -27,6 +28,8 @@ struct JointCollection: Sendable {
                 continue
             }
             guard collection.epoch == epoch else { throw .staleEpoch(current: collection.epoch) }
+            // Its leader knows how to wait for them.
+            guard !share.unsettled.concern(id, at: version) else { throw .staleEpoch(current: epoch) }
             if !collection.owned.isEmpty {
                 parts.append(Part(engine: share.engine, collection: collection, totalsEra: share.totalsEra))
             } else if collection.descriptor.groups.contains(share.group) {

@@ -46,6 +46,8 @@ public enum KeyDescription {
         case .appliedTerm: "system: term of the last applied entry"
         case .appliedConfiguration: "system: last applied configuration"
         case .totalsTrust: "system: whether totals are right"
+        case .staged(let id): "system: transaction \(id.text)"
+        case .stagedPart(let id, let part): "system: part \(part) of transaction \(id.text)"
         case .level: "system: level"
         }
     }

@@ -9,6 +9,8 @@
 /// 0 u32 ‖ 6 u16                                      → term of the last applied entry u64 LE
 /// 0 u32 ‖ 7 u16                                      → payload of the last applied configuration entry
 /// 0 u32 ‖ 8 u16                                      → whether totals are right (TotalsTrust)
+/// 0 u32 ‖ 13 u16 ‖ session 16 bytes ‖ number u64 BE  → a transaction that is staged or finished (StagedRecord)
+/// 0 u32 ‖ 14 u16 ‖ session ‖ number ‖ part u32 BE    → some of its writes (WriteBatch)
 /// 0 u32 ‖ 15 u16                                     → the level from here on u64 LE; none is level 1
 /// ```
 ///
@@ -23,6 +25,8 @@ enum SystemKey: Equatable {
     case appliedTerm
     case appliedConfiguration
     case totalsTrust
+    case staged(SessionStamp)
+    case stagedPart(SessionStamp, UInt32)
     case level
 
     enum Kind: UInt16 {
@@ -34,6 +38,8 @@ enum SystemKey: Equatable {
         case appliedTerm = 6
         case appliedConfiguration = 7
         case totalsTrust = 8
+        case staged = 13
+        case stagedPart = 14
         case level = 15
     }
 
@@ -61,6 +67,11 @@ enum SystemKey: Equatable {
         case .appliedTerm: return key(.appliedTerm)
         case .appliedConfiguration: return key(.appliedConfiguration)
         case .totalsTrust: return key(.totalsTrust)
+        case .staged(let id):
+            return key(.staged, (id.sessionHigh, 8), (id.sessionLow, 8), (UInt64(bitPattern: id.transactionNumber), 8))
+        case .stagedPart(let id, let part):
+            let number = UInt64(bitPattern: id.transactionNumber)
+            return key(.stagedPart, (id.sessionHigh, 8), (id.sessionLow, 8), (number, 8), (UInt64(part), 4))
         case .level: return key(.level)
         }
     }
@@ -78,6 +89,11 @@ enum SystemKey: Equatable {
         func number(_ offset: Int, _ bytes: Int) -> UInt64 {
             key.dropFirst(offset).prefix(bytes).reduce(0) { $0 << 8 | UInt64($1) }
         }
+        var transaction: SessionStamp {
+            SessionStamp(
+                sessionHigh: number(6, 8), sessionLow: number(14, 8),
+                transactionNumber: Int64(bitPattern: number(22, 8)))
+        }
         switch (Kind(rawValue: UInt16(number(4, 2))), key.count - KeySpace.prefixBytes) {
         case (.descriptor, 4): self = .descriptor(CollectionID(UInt32(number(6, 4))))
         case (.dropped, 4): self = .dropped(CollectionID(UInt32(number(6, 4))))
@@ -87,6 +103,8 @@ enum SystemKey: Equatable {
         case (.appliedTerm, 0): self = .appliedTerm
         case (.appliedConfiguration, 0): self = .appliedConfiguration
         case (.totalsTrust, 0): self = .totalsTrust
+        case (.staged, 24): self = .staged(transaction)
+        case (.stagedPart, 28): self = .stagedPart(transaction, UInt32(number(30, 4)))
         case (.level, 0): self = .level
         default: return nil
         }

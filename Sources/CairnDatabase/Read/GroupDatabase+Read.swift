@@ -8,12 +8,15 @@ extension GroupDatabase {
     ///   - mode: with `cacheOnly`, what memory cannot answer soon is deferred.
     ///   - isElsewhere: whether a query is deferred in any case, but for the shortest.
     func read(
-        _ request: GroupRequest, _ context: EvaluationContext, _ mode: ReadMode, isElsewhere: Bool = false
+        _ request: GroupRequest, _ context: EvaluationContext, _ mode: ReadMode, isElsewhere: Bool,
+        _ course: inout Course
     ) throws -> Evaluation {
         switch request.operation {
         case .getMore: return try getMore(request, context, mode)
         case .killCursors: return answer(killCursors(request))
         case .closeVersion: return try closeVersion(request, context)
+        case .stagedHorizon: return answer(GroupReply(PromiseReply(version: staged.horizon(engine.lastVersion))))
+        case .keepTransactions: return answer(keepTransactions(request, context))
         case .members: throw QueryError(.illegalOperation, "the database does not know who its replicas are")
         case .interrupt: throw QueryError(.illegalOperation, "the database does not know what is under way")
         case .statistics where catalog[request.collection] == nil: return answer(try statisticsOfNothing(request))
@@ -23,14 +26,24 @@ extension GroupDatabase {
             let isStatistics = request.operation == .statistics
             let collection =
                 isStatistics ? catalog[request.collection]! : try collectionForReading(request)
-            let version = try readVersion(request, context)
-            if request.operation == .find, let reply = try findByID(request, collection, version, context, mode) {
+            var version: Version?
+            var overlay: Overlay?
+            if let mark = request.transaction {
+                (version, overlay) = try beginRead(request, in: mark, of: collection, context, &course)
+            } else if request.readVersion != nil || staged.hasPending {
+                version = try readVersion(request, context, &course)
+            }
+            if request.operation == .find, overlay == nil,
+                let reply = try findByID(request, collection, version, context, mode)
+            {
                 return answer(reply)
             }
             var query = Query(
                 engine: engine, group: group, options: options, collection: collection, request: request,
                 context: context, version: version)
-            query.totalsEra = totalsTrust.era
+            query.overlay = overlay
+            // Totals change with the entry that finishes a transaction, which is later than its writes.
+            if overlay == nil, version ?? .max >= staged.lastFinished { query.totalsEra = totalsTrust.era }
             if version == nil, request.operation == .count {
                 query.recount = evaluator?.beginRecount(of: collection.id)
             }
@@ -73,23 +86,43 @@ extension GroupDatabase {
 
     /// The version to read at: nil for the newest.
     ///
-    /// - Throws: ``Postponed`` when the promise for the version has to get into the log first, or writes at or below it
-    ///   are still under way.
-    private func readVersion(_ request: GroupRequest, _ context: EvaluationContext) throws -> Version? {
-        guard let wanted = request.readVersion else { return nil }
-        guard let evaluator else {
-            // A follower promises nothing, but what it has applied is final.
-            guard wanted <= engine.lastVersion else {
-                throw GroupFailure.unavailable("version \(wanted) is not applied on this replica")
-            }
+    /// - Throws: ``Postponed`` or ``Locked`` when something has to be applied first.
+    private func readVersion(
+        _ request: GroupRequest, _ context: EvaluationContext, _ course: inout Course
+    ) throws -> Version? {
+        if let wanted = request.readVersion {
+            try requireFinal(wanted, for: request, context)
             return wanted
         }
-        guard evaluator.clock.observe(wanted, nowMilliseconds: context.nowMilliseconds) else {
-            throw QueryError(.badValue, "read version \(wanted) is too far in the future")
+        guard request.operation != .statistics else { return nil }
+        try awaitAcknowledged(request, &course)
+        if course.version == nil, blocker(of: request, through: .max) == nil { return nil }
+        // Those that were staged meanwhile may commit below the newest version. Later ones cannot, so this ends.
+        let version = course.version ?? engine.lastVersion
+        course.version = version
+        try requireFinal(version, for: request, context)
+        return version
+    }
+
+    /// Sees to it that what a request reads at `version` never changes any more.
+    ///
+    /// - Throws: ``Postponed`` when the promise for the version has to get into the log first, or writes at or below it
+    ///   are still under way; ``Locked`` when a staged transaction may commit there.
+    func requireFinal(_ version: Version, for request: GroupRequest, _ context: EvaluationContext) throws {
+        if let evaluator {
+            guard evaluator.clock.observe(version, nowMilliseconds: context.nowMilliseconds) else {
+                throw QueryError(
+                    .badValue,
+                    "read version \(version) is too far in the future: a node's clock is, or was, more than a minute ahead"
+                )
+            }
+            let position = try evaluator.promise(version, context)
+            guard position == 0 else { throw Postponed(until: position) }
+        } else if version > engine.lastVersion {
+            // A follower promises nothing, but what it has applied is final.
+            throw GroupFailure.unavailable("version \(version) is not applied on this replica")
         }
-        let position = try evaluator.promise(wanted)
-        guard position == 0 else { throw Postponed(until: position) }
-        return wanted
+        if let id = blocker(of: request, through: version) { throw Locked(by: id) }
     }
 
     /// The shortest way: nothing but `{_id: value}`. Nil when the request is anything else, or the mode does not allow an

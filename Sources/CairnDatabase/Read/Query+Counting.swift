@@ -70,17 +70,15 @@ extension Query {
         if let known = try totals(in: view) { return (known, false) }
         let lower = KeySpace.prefix(collection.id, .records)
         let upper = KeySpace.prefix(collection.id, IndexID(1))
-        let iterator = try view.iterator(lower: lower[...], upper: upper[...])
-        try iterator.seekToFirst()
+        let iterator = try view.range(lower: lower[...], upper: upper[...])
         var counted = CollectionTotals()
-        while iterator.isValid {
+        while try iterator.next() {
             try view.limit?.count()
             if collection.owns(iterator.key) {
                 counted.documents += 1
                 // Bytes are only for the leader.
                 if recount != nil { counted.bytes += Int64(iterator.value.count) }
             }
-            try iterator.next()
         }
         return (counted, recount != nil)
     }

@@ -16,6 +16,8 @@ struct Query: Sendable {
     let context: EvaluationContext
     /// What it sees; nil is the newest state, for as long as nothing is applied.
     var version: Version?
+    /// What its transaction has written over that.
+    var overlay: Overlay?
 
     /// The era of the totals that are right in the group's tablet; nil when none are.
     var totalsEra: UInt64?
@@ -57,7 +59,9 @@ struct Query: Sendable {
         let limit =
             documentsMax.map { ReadLimit(documents: $0, isMetered: true) }
             ?? ReadLimit(mayUseDisk: true, isMetered: true)
-        return ReadView(engine: joint[collection.id]?.parts[0].engine ?? engine, version: seen, limit: limit)
+        return ReadView(
+            engine: joint[collection.id]?.parts[0].engine ?? engine, version: seen, layers: overlay?.layers,
+            limit: limit)
     }
 
     /// What each group has of the collection, when it is over several; none otherwise.

@@ -28,13 +28,21 @@ extension Evaluator {
         var fields: [ArraySlice<UInt8>: Int] = [:]
         var isMultikey = false
         for (position, record) in records.enumerated() {
-            if added.count >= step.entriesMax {
+            let (entries, isSpread) = try index.entries(
+                of: record.document, record: record.key, bytesMax: options.indexEntryBytesMax)
+            var isEnough = added.count >= step.entriesMax
+            if hasTransactions {
+                // An entry that is written now would outlast what a staged transaction does to it at an older version.
+                let unique = isChecked ? entries.map { Array(index.uniquePart(of: $0.key, record: record.key)) } : []
+                do { for key in [record.key] + unique { try lock(key, in: collection) } } catch is Locked
+                    where position > 0
+                { isEnough = true }
+            }
+            if isEnough {
                 next = record.key
                 records.removeSubrange(position...)
                 break
             }
-            let (entries, isSpread) = try index.entries(
-                of: record.document, record: record.key, bytesMax: options.indexEntryBytesMax)
             isMultikey = isMultikey || isSpread
             for entry in entries {
                 if isChecked {

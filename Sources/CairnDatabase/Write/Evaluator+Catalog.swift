@@ -38,6 +38,7 @@ extension Evaluator {
             }
         }
 
+        try endTransactions(in: new.id, context)
         let isEmpty = try old == nil || view.isEmpty(prefix: KeySpace.prefix(new.id, .records))
         for index in oldIndexes where !kept.contains(index.id) {
             try putSystem(.indexFlags(new.id, index.id), nil)
@@ -53,10 +54,11 @@ extension Evaluator {
         return InstallBody.reply(epoch: new.epoch)
     }
 
-    func dropCollection(_ request: GroupRequest) throws -> GroupReply {
+    func dropCollection(_ request: GroupRequest, _ context: EvaluationContext) throws -> GroupReply {
         let id = request.collection
         guard id != .system, id.rawValue < .max else { throw QueryError(.badValue, "no such collection id") }
         guard !catalog.dropped.contains(id) else { return GroupReply() }
+        try endTransactions(in: id, context)
         try removeDescriptor(id)
         forgetTotals(of: id)
         deleteRange(from: KeySpace.prefix(id, .records), to: KeySpace.end(of: id))
@@ -71,7 +73,7 @@ extension Evaluator {
             return GroupReply(body: ["released": true])
         }
         guard state.epoch <= request.epoch else { throw GroupFailure.staleEpoch(current: state.epoch) }
-        guard try view.isEmpty(prefix: KeySpace.prefix(id, .records)) else {
+        guard transactions.using(id).isEmpty, try view.isEmpty(prefix: KeySpace.prefix(id, .records)) else {
             return GroupReply(body: ["released": false])
         }
         try removeDescriptor(id)

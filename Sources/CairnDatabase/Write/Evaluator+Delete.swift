@@ -65,6 +65,7 @@ extension Evaluator {
 
     /// Deletes a document and its index entries.
     func remove(_ document: Document, record: [UInt8], from collection: CollectionState) throws {
+        try lock(record, in: collection)
         let place = try place(of: record, in: collection)
         if collection.indexes.isEmpty {
             delete(record)

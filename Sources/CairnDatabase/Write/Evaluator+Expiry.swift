@@ -56,14 +56,20 @@ extension Evaluator {
         }
         // All are read before the first goes: a read that needs the disk puts the request aside while nothing is written.
         let (records, hasMore) = try expiry.records(view, bytesMax: options.proposalBytesMax)
-        var removed = 0
+        var (passed, removed) = (0, 0)
         // The next step reads the rest again, so an eighth goes however long that takes.
-        while removed < records.count, removed <= records.count / 8 || !isShareOver {
-            try remove(records[removed].document, record: records[removed].key, from: collection)
-            removed += 1
+        while passed < records.count, removed <= records.count / 8 || !isShareOver {
+            do {
+                try remove(records[passed].document, record: records[passed].key, from: collection)
+                removed += 1
+            } catch is Locked {
+                // Its transaction may give it a later date. If not, the next pass takes it.
+            }
+            passed += 1
         }
         if isBatchFull { closeBatch(nowMilliseconds: context.nowMilliseconds) }
-        return GroupReply(ExpireDocumentsReply(deleted: removed, hasMore: hasMore || removed < records.count))
+        return GroupReply(
+            ExpireDocumentsReply(deleted: removed, hasMore: removed > 0 && (hasMore || passed < records.count)))
     }
 }
 

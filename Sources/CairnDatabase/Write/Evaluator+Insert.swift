@@ -78,7 +78,8 @@ extension Evaluator {
         validation: DocumentValidation?, isAbsent: Bool = false
     ) throws {
         guard document.byteCount <= options.documentBytesMax else { throw Self.tooLarge(document) }
-        let existing = isAbsent ? tip.lookup(key[...]) ?? nil : try view.get(key[...])
+        try lock(key, in: collection)
+        let existing = isAbsent ? view.layers?.lookup(key[...]) ?? nil : try view.get(key[...])
         if existing != nil {
             let id = document["_id"] ?? .null
             throw QueryError.duplicateKey(

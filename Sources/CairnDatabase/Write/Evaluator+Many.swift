@@ -46,7 +46,7 @@ extension Evaluator {
                         try known == nil || filter.isAlwaysTrue
                         || work(.match, on: document, of: statement.index) { try filter.matches(document) }
                     if isMatch { try change(document, record, &result) }
-                } catch is Unprepared where place > records.startIndex {
+                } catch  where (error is Unprepared || error is Locked) && place > records.startIndex {
                     // The next share begins with this document.
                     keep(matches, of: statement.index)
                     run.pause(at: statement.index, result)
@@ -102,7 +102,8 @@ extension Evaluator {
             return try Matches(of: statement, behind: after, in: view, bytesMax: Self.matchBytesMax)
         }
         let limit = ReadLimit(documents: options.documentsReadAtOnce)
-        let view = ReadView(engine: engine, version: nil, layers: tip.layers, limit: limit)
+        var view = view
+        view.limit = limit
         let meter = WorkMeter(steps: options.stepsAtOnce)
         do {
             let found = try meter.run { () throws in

@@ -69,6 +69,7 @@ extension Evaluator {
 
     /// The session's record as the tip has it.
     func sessionRecord(_ session: SessionID) throws -> SessionRecord? {
+        if let transaction { return transaction.sessions[session] }
         if let cached = sessions[session] { return cached }
         guard let bytes = try view.get(session.key.bytes[...]) else { return nil }
         return try SessionRecord(decoding: bytes)
@@ -76,6 +77,7 @@ extension Evaluator {
 
     /// Writes a session's record into the open batch.
     func store(_ record: SessionRecord, of session: SessionID) {
+        if let transaction { return transaction.store(record, of: session) }
         if !options.defects.contains(.keepSessionsInMemory) { put(session.key.bytes, record.encoded()[...]) }
         if sessions.count >= options.cachedSessionsMax { sessions.removeAll(keepingCapacity: true) }
         sessions[session] = record

@@ -210,7 +210,7 @@ extension Evaluator {
         } catch let need as Unprepared where hasWritten && need.work == nil {
             // It begins anew with this statement, and nothing written, once what the former ones wrote is applied.
             run.pause(at: need.statement, nil)
-        } catch  where isToBePutAside || ReadLimit.isReached(error) || error is Unprepared {
+        } catch  where isToBePutAside || ReadLimit.isReached(error) || error is Unprepared || error is Locked {
             // This statement has written nothing. Those before it are done, and applied before this one is prepared.
             guard hasWritten || index > (prepared?.run?.next ?? 0) else {
                 throw isToBePutAside ? TooManySteps() : error

@@ -141,6 +141,7 @@ extension Evaluator {
             try willWrite(outcome.document)
             return outcome
         }
+        try lock(record, in: collection)
         let place = try place(of: record, in: collection)
         if collection.indexes.isEmpty {
             try willWrite(outcome.document)

@@ -33,17 +33,23 @@ final class Evaluator {
     var claims: [SessionID: WriteClaim] = [:]
     /// Until when, by the monotonic clock, no statement about many documents of a collection begins.
     var quietUntil: [CollectionID: UInt64] = [:]
+    /// The transactions of which this leader holds something.
+    let transactions: TransactionTable
+    /// The one whose statement is at hand, and that statement's collection as applied state has it.
+    private(set) var transaction: OpenTransaction?
+    private var collectionOfTransaction: CollectionState?
     /// What brings searches in applied state up to date.
-    private(set) var recent = RecentRecords()
+    var recent = RecentRecords()
     /// How much there is of each collection that was written to.
-    private var totals: TotalsLedger
+    private(set) var totals: TotalsLedger
     /// For upserts that name no `_id`.
     var objectIDs: ObjectIDGenerator
 
     init(
         term: UInt64, engine: Engine, catalog: Catalog, clock: VersionClock, options: GroupDatabaseOptions,
-        totals: TotalsLedger
+        totals: TotalsLedger, transactions: TransactionTable
     ) {
+        self.transactions = transactions
         self.totals = totals
         self.engine = engine
         self.options = options
@@ -55,8 +61,11 @@ final class Evaluator {
         objectIDs = ObjectIDGenerator(seed: options.cursorSeed ^ (term &* 0x9E37_79B9_7F4A_7C15))
     }
 
-    /// What a write sees: the tip over the newest applied state.
-    var view: ReadView { ReadView(engine: engine, version: nil, layers: tip.layers, limit: limit) }
+    /// What a write sees: the tip over the newest applied state, or its transaction's writes over the snapshot.
+    var view: ReadView {
+        ReadView(
+            engine: engine, version: transaction?.snapshot, layers: transaction?.layers ?? tip.layers, limit: limit)
+    }
     /// Forbids the disk to a request that can still be put aside: one in mode `cacheOnly` that has written nothing.
     let limit = ReadLimit(mayUseDisk: true, isMetered: true)
     /// Counts the steps of the request at hand.
@@ -67,6 +76,7 @@ final class Evaluator {
     private(set) var isBounded = false
     /// Where the open batch stood when it began.
     private var began: (position: TipPosition, count: Int) = (0, 0)
+    private var transactionBegan: TipPosition = 0
     private var mode = ReadMode.any
     private var isOneOfMany = false
     /// What the request at hand has written since it was given the loop: about a microsecond for each key and each KiB.
@@ -86,7 +96,7 @@ final class Evaluator {
     /// The position that an answer rests on which has seen everything so far; zero when nothing is under way.
     var lastPosition: TipPosition { proposals.lastPosition }
     var appliedPosition: TipPosition { proposals.appliedPosition }
-    private var openPosition: TipPosition { proposals.openPosition }
+    var openPosition: TipPosition { proposals.openPosition }
 
     var hasMuchUnderWay: Bool { proposals.byteCount > options.bytesUnderWayOfLargeWrites }
 
@@ -96,7 +106,7 @@ final class Evaluator {
     var hasRoomForLargeDocument: Bool { !hasMuchUnderWay && engine.writePressure < 0.5 }
 
     func requireRoom(for document: Document) throws {
-        guard document.byteCount >= WriteShare.largeDocumentBytes, isBounded else { return }
+        guard document.byteCount >= WriteShare.largeDocumentBytes, isBounded, transaction == nil else { return }
         let isFirst = !othersWaitForRoom || prepared?.waitsForRoom == true
         if !isFirst || !hasRoomForLargeDocument || share?.takesLargeDocument == false { throw NoRoomYet() }
     }
@@ -115,6 +125,7 @@ final class Evaluator {
         precondition(
             proposedCeiling >= applied.ceiling, "the ceiling sank from \(applied.ceiling) to \(proposedCeiling)")
         precondition(ceilingPosition <= openPosition, "the ceiling is in proposal \(ceilingPosition), which is to come")
+        transactions.checkInvariants()
         guard lastPosition == 0 else { return }
         precondition(tip.isEmpty, "the tip has writes that no proposal has")
         precondition(
@@ -129,6 +140,7 @@ final class Evaluator {
     func put(_ key: [UInt8], _ value: ArraySlice<UInt8>) {
         willWrite()
         cost &+= 1 &+ value.count >> 10
+        if let transaction { return transaction.set(key, value) }
         bytesWritten &+= value.count
         if KeySpace.isRecord(key) { recent.note(key, at: openPosition) }
         proposals.batch.put(key, value)
@@ -139,6 +151,7 @@ final class Evaluator {
     func delete(_ key: [UInt8]) {
         willWrite()
         cost &+= 1
+        if let transaction { return transaction.set(key, nil) }
         if KeySpace.isRecord(key) { recent.note(key, at: openPosition) }
         proposals.batch.delete(key)
         tip.set(key, nil, position: openPosition)
@@ -198,13 +211,18 @@ final class Evaluator {
     var stepsLeft: Int { meter.stepsLeft }
 
     /// Whether the request at hand has written anything.
-    var hasWritten: Bool { (openPosition, proposals.batch.count) != began }
+    var hasWritten: Bool { hasLogged || transaction.map { $0.position != transactionBegan } ?? false }
+
+    /// Whether it has added to the proposals.
+    private var hasLogged: Bool { (openPosition, proposals.batch.count) != began }
 
     /// Whether the statement at hand has had its share of steps and may begin anew elsewhere.
     var isToBePutAside: Bool { !limit.mayUseDisk && meter.isSpent }
 
-    /// Writes to the system space, and into the tip's catalog.
+    /// Writes to the system space, and into the tip's catalog. That is no part of a transaction, and stays without it.
     func putSystem(_ key: SystemKey, _ value: ArraySlice<UInt8>?) throws {
+        let atHand = transaction.take()
+        defer { transaction = atHand }
         let bytes = key.bytes
         try catalog.note(key: bytes[...], value: value, at: Version(rawValue: clock.last.rawValue))
         if let value { put(bytes, value) } else { delete(bytes) }
@@ -217,7 +235,11 @@ final class Evaluator {
     /// Ends the open batch: what follows belongs to the next log entry.
     func closeBatch(nowMilliseconds: UInt64) {
         guard !proposals.batch.isEmpty else { return }
-        let version = clock.next(nowMilliseconds: nowMilliseconds)
+        closeBatch(at: clock.next(nowMilliseconds: nowMilliseconds))
+    }
+
+    /// - Parameter version: the last that the clock has given out.
+    func closeBatch(at version: Version) {
         totals.write(into: &proposals.batch, at: version, applied: engine.lastVersion)
         proposals.close(at: version, ceiling: proposedCeiling)
     }
@@ -231,6 +253,21 @@ final class Evaluator {
     }
 
     // MARK: - Requests
+
+    /// Has what `body` evaluates read and write within a transaction.
+    func within(_ open: OpenTransaction, _ collection: CollectionState, _ body: () throws -> Evaluation) rethrows
+        -> Evaluation
+    {
+        open.beginWriting()
+        (transaction, collectionOfTransaction, transactionBegan) = (open, collection, open.position)
+        let bytesBefore = open.byteCount
+        defer {
+            (transaction, collectionOfTransaction) = (nil, nil)
+            transactions.byteCount += open.byteCount - bytesBefore
+            open.endWriting()
+        }
+        return try body()
+    }
 
     /// - Throws: ``ReadLimit/Reached`` or `wouldNeedDisk` in mode `cacheOnly`, when nothing was written yet and a read needs
     ///   the disk; ``TooManySteps`` then, when it needs long; ``Unprepared`` when a statement does.
@@ -276,7 +313,7 @@ final class Evaluator {
                 reply = nil
             }
         case .installDescriptor: reply = try installDescriptor(request, context)
-        case .dropCollection: reply = try dropCollection(request)
+        case .dropCollection: reply = try dropCollection(request, context)
         case .buildIndex: reply = try buildIndex(request, try collection(request), context)
         case .releaseIfEmpty: reply = try releaseIfEmpty(request)
         case .promiseReadVersion: return try promiseReadVersion(request, context)
@@ -285,13 +322,20 @@ final class Evaluator {
         case .expireDocuments: reply = try expireDocuments(request, try collection(request), context)
         case .adopt: reply = try adopt(request, try collection(request), context)
         case .quiesce: reply = try quiesce(request, try collection(request), context)
+        case .commit: reply = try commit(request, context)
+        case .outcome: reply = try outcome(request, context)
+        case .finish: reply = try finish(request, context)
+        case .forgetFinished: reply = try forgetFinished(request)
         case .find, .getMore, .killCursors, .count, .distinct, .aggregate, .explain, .statistics, .validate,
-            .members, .changes, .interrupt, .closeVersion:
+            .members, .changes, .interrupt, .closeVersion, .stagedHorizon, .keepTransactions:
             preconditionFailure("\(request.operation) is no write")
         }
         guard let reply else { return rest() }
-        return Evaluation(.answer(.reply(reply)), restsOn: lastPosition, wrote: hasWritten)
+        return Evaluation(.answer(.reply(reply)), restsOn: groundPosition, wrote: hasLogged)
     }
+
+    /// What the request at hand rests on. A transaction has seen nothing of the tip.
+    private var groundPosition: TipPosition { transaction == nil || hasLogged ? lastPosition : 0 }
 
     /// What becomes of a request whose statements are not done.
     private func rest() -> Evaluation {
@@ -303,7 +347,7 @@ final class Evaluator {
         // What looks at applied state next has to find there what the former statements wrote.
         let waits = resting?.waitsForCommit ?? !waitsForRoom
         resting = nil
-        return Evaluation(.unfinished(progress), restsOn: waits ? lastPosition : 0, wrote: hasWritten)
+        return Evaluation(.unfinished(progress), restsOn: waits ? groundPosition : 0, wrote: hasLogged)
     }
 
     /// The rule that documents of the request at hand have to keep.
@@ -312,7 +356,8 @@ final class Evaluator {
     }
 
     /// The collection that a write is about, once the epochs agree.
-    private func collection(_ request: GroupRequest) throws -> CollectionState {
+    func collection(_ request: GroupRequest) throws -> CollectionState {
+        if let collectionOfTransaction { return collectionOfTransaction }
         guard let state = catalog[request.collection], state.epoch == request.epoch else {
             throw GroupFailure.mismatch(catalog, request)
         }
@@ -334,7 +379,16 @@ final class Evaluator {
     /// Notes what a change does to the totals of a collection.
     @inline(__always)
     func count(_ collection: CollectionState, documents: Int, bytes: Int) {
+        if let transaction { return transaction.count(collection.id, documents: documents, bytes: bytes) }
         totals.add(collection.id, documents: documents, bytes: bytes)
+    }
+
+    /// Notes what a transaction that commits does to the totals.
+    func count(_ changes: [CollectionID: CollectionTotals]) throws {
+        for (id, change) in changes.sorted(by: { $0.key < $1.key }) where catalog[id] != nil {
+            if !totals.has(id) { totals.begin(id, try storedTotals(of: id)) }
+            totals.add(id, documents: Int(change.documents), bytes: Int(change.bytes))
+        }
     }
 
     /// Begins the totals of a collection that is new here, or, where they are not known any more, without numbers.
@@ -368,24 +422,28 @@ final class Evaluator {
     /// Sees to it that a read at `version` will never miss a commit at or below it.
     ///
     /// - Returns: the position that has to be applied before such a read; zero when it may go ahead.
-    func promise(_ version: Version) throws -> TipPosition {
-        max(try raiseCeiling(to: version), proposals.last(atOrBelow: version)?.position ?? 0)
+    func promise(_ version: Version, _ context: EvaluationContext) throws -> TipPosition {
+        // Versions ascend along the log, whoever leads.
+        guard version > engine.lastVersion else { return 0 }
+        return max(try raiseCeiling(to: version, context), proposals.last(atOrBelow: version)?.position ?? 0)
     }
 
-    /// As ``promise(_:)``, for a reader that sees by itself what it has to wait for.
+    /// As ``promise(_:_:)``, for a reader that sees by itself what it has to wait for.
     ///
     /// - Returns: the version of the last entry at or below `version`, applied or under way, and the position that has to be applied
     ///   before that is final; zero when it is.
-    func close(_ version: Version) throws -> (last: Version, position: TipPosition) {
+    func close(_ version: Version, _ context: EvaluationContext) throws -> (last: Version, position: TipPosition) {
         let last = proposals.last(atOrBelow: version)?.version ?? engine.lastVersion
-        return (last, try raiseCeiling(to: version))
+        return (last, try raiseCeiling(to: version, context))
     }
 
-    private func raiseCeiling(to version: Version) throws -> TipPosition {
+    private func raiseCeiling(to version: Version, _ context: EvaluationContext) throws -> TipPosition {
         clock.advance(to: version)
         if version > proposedCeiling {
-            let ahead = VersionClock.version(milliseconds: options.promiseAheadMilliseconds).rawValue
-            proposedCeiling = Version(rawValue: version.rawValue + ahead)
+            // From the wall clock. A new leader begins at the ceiling, so each would else push versions further ahead.
+            let ahead = options.promiseAheadMilliseconds
+            let atLeast = VersionClock.milliseconds(of: version) + ahead / 50 + 1
+            proposedCeiling = VersionClock.version(milliseconds: max(context.nowMilliseconds + ahead, atLeast))
             try putSystem(.ceiling, SystemKey.bytes(proposedCeiling.rawValue)[...])
             ceilingPosition = openPosition
         }
@@ -407,6 +465,11 @@ final class Evaluator {
         return version
     }
 
+    /// The newest version at which a read need not wait for the writes that are under way.
+    func snapshotAtOnce(_ context: EvaluationContext) -> Version {
+        proposals.firstVersion.map { Version($0.rawValue - 1) } ?? clock.next(nowMilliseconds: context.nowMilliseconds)
+    }
+
     private func promiseReadVersion(_ request: GroupRequest, _ context: EvaluationContext) throws -> Evaluation {
         var version = clock.next(nowMilliseconds: context.nowMilliseconds)
         if let wanted = PromiseBody(request.body).atLeast {
@@ -415,7 +478,7 @@ final class Evaluator {
             }
             version = max(version, wanted)
         }
-        let position = try promise(version)
+        let position = try promise(version, context)
         let reply = GroupReply(PromiseReply(version: version))
         return Evaluation(.answer(.reply(reply)), restsOn: position, wrote: position == openPosition)
     }

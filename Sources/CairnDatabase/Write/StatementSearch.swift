@@ -166,12 +166,15 @@ struct RecentRecords {
 
     mutating func note(_ key: [UInt8], at position: TipPosition) {
         if younger.isFull {
-            forgotten = older.entries.last?.position ?? forgotten
+            forget(through: older.entries.last?.position ?? 0)
             swap(&older, &younger)
             younger.removeAll()
         }
         younger.append(key, at: position)
     }
+
+    /// Takes in that records were written at `position` which it is not told of.
+    mutating func forget(through position: TipPosition) { forgotten = max(forgotten, position) }
 
     /// The records of a collection that were written after `position`; nil when that is not known, or when there are
     /// many.
@@ -205,7 +208,9 @@ extension Evaluator {
         _ found: FoundRecords, _ filter: Filter, _ sort: SortSpecification?, in collection: CollectionState
     ) throws -> Confirmation {
         let prefix = KeySpace.prefix(collection.id, .records)
-        guard let changed = recent.changed(in: prefix, after: found.since) else { return .unknown }
+        guard let changed = (transaction?.recent ?? recent).changed(in: prefix, after: found.since) else {
+            return .unknown
+        }
         let view = view
         var best: (sortKey: [UInt8], key: [UInt8], document: Document)?
         func consider(_ key: [UInt8], _ document: Document) throws {

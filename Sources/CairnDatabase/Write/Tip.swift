@@ -33,8 +33,20 @@ final class Tip {
 
     /// - Parameter position: of the proposal that carries the write.
     func set(_ key: [UInt8], _ value: ArraySlice<UInt8>?, position: TipPosition) {
-        younger.set(key, value)
+        younger.set(key, value, position: position)
         youngerPosition = position
+    }
+
+    /// Whether a proposal behind `position` writes a key that begins with `prefix`.
+    func hasWrite(to prefix: [UInt8], behind position: TipPosition) -> Bool {
+        layers.tables.contains { table in
+            var cursor = table.cursor(atOrAfter: prefix[...])
+            while let entry = cursor.entry, entry.key.starts(with: prefix) {
+                if entry.position > position { return true }
+                cursor.next()
+            }
+            return false
+        }
     }
 
     /// Forgets generations that the engine has by now.

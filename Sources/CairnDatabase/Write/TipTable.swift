@@ -13,6 +13,8 @@ final class TipTable {
         let key: [UInt8]
         /// nil: deleted.
         var value: ArraySlice<UInt8>?
+        /// Of the proposal that carries it.
+        var position: TipPosition = 0
     }
 
     private final class Leaf {
@@ -38,13 +40,15 @@ final class TipTable {
         return found ? .some(leaf.entries[index].value) : nil
     }
 
-    func set(_ key: [UInt8], _ value: ArraySlice<UInt8>?) {
+    func set(_ key: [UInt8], _ value: ArraySlice<UInt8>?, position: TipPosition = 0) {
         generation &+= 1
-        let entry = Entry(key: key, value: value)
+        let entry = Entry(key: key, value: value, position: position)
         if KeySpace.isIndexEntry(key[...]) { unsorted.append(entry) } else { insert(entry) }
     }
 
-    private func sortIn() {
+    /// Afterwards nothing that reads the table changes it, until the next ``set(_:_:position:)``.
+    func sortIn() {
+        guard !unsorted.isEmpty else { return }
         let entries = unsorted
         unsorted = []
         for entry in entries { insert(entry) }
@@ -55,7 +59,7 @@ final class TipTable {
         let leaf = leaves[at]
         let (index, found) = Self.position(of: entry.key[...], in: leaf.entries)
         if found {
-            leaf.entries[index].value = entry.value
+            leaf.entries[index] = entry
             return
         }
         leaf.entries.insert(entry, at: index)

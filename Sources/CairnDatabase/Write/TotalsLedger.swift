@@ -32,6 +32,10 @@ struct TotalsLedger {
     /// Whether a batch of this term says that totals are kept.
     private(set) var isMarked = false
 
+    /// Whose documents the open batch changes, and at which version that was last so of the others.
+    private var written: [CollectionID] = []
+    private var writtenAt: [CollectionID: Version] = [:]
+
     init(era: UInt64, number: UInt64) {
         self.era = era
         self.number = number
@@ -53,6 +57,7 @@ struct TotalsLedger {
     mutating func remove(_ collection: CollectionID) {
         if gathered?.collection == collection { gathered = nil }
         entries[collection] = nil
+        writtenAt[collection] = nil
         changed.remove(collection)
     }
 
@@ -70,6 +75,7 @@ struct TotalsLedger {
     private mutating func fold() {
         guard let (collection, totals) = gathered else { return }
         gathered = nil
+        if written.last != collection { written.append(collection) }
         guard totals != CollectionTotals() else { return }
         var entry = entries[collection] ?? Entry(isKnown: false)
         entry.totals = entry.totals + totals
@@ -80,6 +86,8 @@ struct TotalsLedger {
     /// Writes what has changed into a batch that is about to be closed.
     mutating func write(into batch: inout WriteBatch, at version: Version, applied: Version) {
         fold()
+        for collection in written { writtenAt[collection] = version }
+        written.removeAll(keepingCapacity: true)
         if !isMarked {
             isMarked = true
             batch.put(CollectionTotals.markKey, SystemKey.bytes(era)[...])
@@ -97,6 +105,11 @@ struct TotalsLedger {
             }
         }
         changed.removeAll(keepingCapacity: true)
+    }
+
+    /// When a document of the collection was last changed in this term; the largest version when the open batch does.
+    func lastWrite(to collection: CollectionID) -> Version? {
+        gathered?.collection == collection || written.contains(collection) ? .max : writtenAt[collection]
     }
 
     // MARK: - Counting anew

@@ -22,6 +22,8 @@ struct WritePreparation: Sendable {
     }
 
     let engine: Engine
+    /// What a transaction sees in the place of applied state.
+    var overlay: Overlay?
     let collection: CollectionState?
     let request: GroupRequest
     let context: QueryContext
@@ -69,6 +71,10 @@ struct WritePreparation: Sendable {
 
     private var isTrial: Bool { if case .trial = purpose { true } else { false } }
 
+    private func view(_ limit: ReadLimit) -> ReadView {
+        ReadView(engine: engine, version: overlay?.snapshot, layers: overlay?.layers, limit: limit)
+    }
+
     /// The first statement that is not done.
     private var first: Int { known.run?.next ?? 0 }
 
@@ -93,7 +99,7 @@ struct WritePreparation: Sendable {
             guard let many, request.session != nil else { return }
             let limit = ReadLimit(mayUseDisk: true, isMetered: true)
             let matches = try Matches(
-                of: many, behind: need.after, in: ReadView(engine: engine, version: nil, limit: limit),
+                of: many, behind: need.after, in: view(limit),
                 bytesMax: Evaluator.matchBytesMax)
             prepared.matches = (need.statement, matches)
         } catch let error as QueryError where WorkMeter.current?.isSpent != true {
@@ -116,7 +122,7 @@ struct WritePreparation: Sendable {
         let validation = WriteBody(request.body).bypassesValidation ? nil : collection.validation
         let limit = ReadLimit(mayUseDisk: true, isMetered: true)
         var search = StatementSearch(
-            view: ReadView(engine: engine, version: nil, limit: limit), collection: collection, since: since)
+            view: view(limit), collection: collection, since: since)
         var statements: [Int: UpdateStatement] = [:]
         let all = request.operation == .findAndModify ? [request.body][...] : request.documents[first...]
         let begin = WorkMeter.current?.stepsLeft ?? 0
@@ -165,7 +171,7 @@ struct WritePreparation: Sendable {
                 let record = prepared.found[index]?.records.first
                     ?? statement.find.record.map(collection.recordKey(id:)),
                 // The second statement about a document does not meet it as it is now.
-                tried.insert(record).inserted, let bytes = try engine.get(record)
+                tried.insert(record).inserted, let bytes = try view(ReadLimit(mayUseDisk: true)).get(record[...])
             else { continue }
             let old = Document(trusted: bytes)
             let work = DocumentWork(kind: .change, input: old) {

@@ -18,7 +18,8 @@ public struct Chunk: Hashable, Sendable {
 ///
 /// The meta group owns descriptors and raises the epoch with every change; a data group keeps the copy that it was
 /// given last in its own log. As a document: `{_id: id, uuid, db, name, epoch: int64, options, indexes: […],
-/// nextIndexID, shardKey, placement, chunks: [{from, to, group}], clustered?, sealed?, retriesUntil?: date}`.
+/// nextIndexID, shardKey, placement, chunks: [{from, to, group}], clustered?, sealed?, retriesUntil?: date,
+/// readableSince?: int64}`.
 ///
 /// - Invariant: chunks are sorted, disjoint, and cover every slot.
 /// - Invariant: no two indexes share an id, and every id is below ``nextIndexID``.
@@ -57,6 +58,8 @@ public struct CollectionDescriptor: Hashable, Sendable {
     /// other one have carried out, in milliseconds since 1970. Its own group looks for such writes among the sessions
     /// that came with the copy.
     public var retriesUntil: Int64?
+    /// In a collection that got its name from another: before this version, it did not hold what that name stood for.
+    public var readableSince = Version.zero
 
     public init(
         id: CollectionID, uuid: [UInt8], database: String, name: String, epoch: UInt64 = 1,
@@ -144,6 +147,7 @@ public struct CollectionDescriptor: Hashable, Sendable {
         if isClustered { builder.append("clustered", .bool(true)) }
         if isSealed { builder.append("sealed", .bool(true)) }
         if let retriesUntil { builder.append("retriesUntil", .date(milliseconds: retriesUntil)) }
+        if readableSince != .zero { builder.append("readableSince", Value(bitsOf: readableSince.rawValue)) }
         return builder.finish()
     }
 
@@ -173,6 +177,7 @@ public struct CollectionDescriptor: Hashable, Sendable {
         self.placement = placement
         isSealed = document["sealed"]?.asBool ?? false
         if case .date(let milliseconds)? = document["retriesUntil"] { retriesUntil = milliseconds }
+        readableSince = Version(UInt64(bitPattern: document["readableSince"]?.int64Exactly ?? 0))
         for value in indexes {
             guard case .document(let index) = value else { throw missing("indexes") }
             self.indexes.append(try IndexDescriptor(index))

@@ -11,9 +11,11 @@ public struct Level: RawRepresentable, Hashable, Comparable, Sendable, CustomStr
     public static let first = Level(rawValue: 1)
     /// Nodes tell each other their levels, and each group's log records the cluster's.
     public static let recorded = Level(rawValue: 2)
+    /// Requests and answers carry times and transactions, and groups store staged ones.
+    public static let transactions = Level(rawValue: 3)
 
     /// The levels that this build can work at.
-    public static let known = first...recorded
+    public static let known = first...transactions
 
     public static func < (left: Level, right: Level) -> Bool { left.rawValue < right.rawValue }
 

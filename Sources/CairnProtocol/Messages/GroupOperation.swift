@@ -68,6 +68,18 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
     case closeVersion = 25
     /// `QuiesceBody` → `QuiesceReply`. New statements are refused with ``GroupFailure/staleEpoch(current:)``.
     case quiesce = 26
+    /// Commits what the group holds of the request's transaction, or stages it. `CommitBody` → `OutcomeReply`.
+    case commit = 27
+    /// What has become of the request's transaction here. One that is still open is aborted. → `OutcomeReply`.
+    case outcome = 28
+    /// Carries out what was decided about a staged transaction. `FinishBody`.
+    case finish = 29
+    /// → `PromiseReply`: no transaction that is staged here, or will be, commits at or below that version.
+    case stagedHorizon = 30
+    /// Forgets transactions that all their groups have finished. `ForgetBody`.
+    case forgetFinished = 31
+    /// Says that the router of open transactions is still there. `KeepBody`.
+    case keepTransactions = 33
     /// `InterruptBody`. The read ends with error 11601. The replica answers, leader or not.
     case interrupt = 32
 
@@ -76,10 +88,10 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
         switch self {
         case .insert, .update, .delete, .findAndModify, .installDescriptor, .dropCollection, .buildIndex,
             .releaseIfEmpty, .promiseReadVersion, .checkExecuted, .expireSessions,
-            .expireDocuments, .adopt, .quiesce:
+            .expireDocuments, .adopt, .quiesce, .commit, .outcome, .finish, .forgetFinished:
             true
         case .find, .getMore, .killCursors, .count, .distinct, .aggregate, .explain, .statistics, .validate,
-            .members, .changes, .interrupt, .closeVersion:
+            .members, .changes, .interrupt, .closeVersion, .stagedHorizon, .keepTransactions:
             false
         }
     }
@@ -88,7 +100,7 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
     /// What a deletion or a promise to a reader adds to a log is little, and the former makes room.
     public var takesRoom: Bool {
         switch self {
-        case .insert, .update, .findAndModify, .installDescriptor, .buildIndex: true
+        case .insert, .update, .findAndModify, .installDescriptor, .buildIndex, .commit: true
         default: false
         }
     }
@@ -97,8 +109,16 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
     public var isCollectionless: Bool {
         switch self {
         case .getMore, .killCursors, .promiseReadVersion, .checkExecuted, .expireSessions, .members, .interrupt,
-            .closeVersion:
+            .closeVersion, .commit, .outcome, .finish, .stagedHorizon, .forgetFinished, .keepTransactions:
             true
+        default: false
+        }
+    }
+
+    /// Whether it reads or changes documents for a client, so that it may be a part of a transaction.
+    public var isStatement: Bool {
+        switch self {
+        case .insert, .update, .delete, .findAndModify, .find, .count, .distinct, .aggregate: true
         default: false
         }
     }
@@ -116,7 +136,7 @@ extension GroupOperation {
     /// Whether only the cluster's own nodes may ask it, over the peer port. The others are for routers too.
     package var isForNodes: Bool {
         switch self {
-        case .expireSessions, .expireDocuments, .closeVersion, .releaseIfEmpty: true
+        case .expireSessions, .expireDocuments, .closeVersion, .releaseIfEmpty, .forgetFinished: true
         default: false
         }
     }

@@ -7,6 +7,10 @@ public struct GroupReply: Sendable {
     public var body: Document
     /// The documents of a batch.
     public var documents: [Document]
+    /// At or above the version of all that the request wrote or read. Zero unless the request had a time.
+    public var time = Version.zero
+    /// For a statement of a transaction: its snapshot, and what the group holds of it.
+    public var transaction: TransactionMark?
 
     public init(body: Document = Document(), documents: [Document] = []) {
         self.body = body
@@ -57,6 +61,8 @@ public enum GroupFailure: Error, Sendable {
 ///   5 error              code i32 ‖ message (u32 length ‖ UTF-8) ‖ detailed u8 [‖ details (BSON)]
 ///   6 unavailable        message
 ///   7 claim lost
+///   8 reply with a time  time u64 ‖ as 0
+///   9 and a transaction  time u64 ‖ TransactionMark ‖ as 0
 /// ```
 public enum GroupAnswer: Sendable {
     case reply(GroupReply)
@@ -70,9 +76,12 @@ public enum GroupAnswer: Sendable {
     public func encoded() -> [UInt8] {
         switch self {
         case .reply(let reply):
-            var writer = ByteWriter(reserving: 16 + reply.byteCount)
+            var writer = ByteWriter(reserving: 64 + reply.byteCount)
             writer.append(Self.format)
-            writer.append(0 as UInt8)
+            let kind: UInt8 = reply.transaction != nil ? 9 : reply.time != .zero ? 8 : 0
+            writer.append(kind)
+            if kind != 0 { writer.append(reply.time.rawValue) }
+            reply.transaction?.append(to: &writer)
             writer.append(reply.body.bytes)
             writer.append(UInt32(reply.documents.count))
             for document in reply.documents { writer.append(document.bytes) }
@@ -119,9 +128,13 @@ public enum GroupAnswer: Sendable {
         guard format == Self.format else { throw ProtocolError("answer format \(format) is not known") }
         let kind = try reader.integer(UInt8.self)
         switch kind {
-        case 0:
+        case 0, 8, 9:
+            let time = Version(kind == 0 ? 0 : try reader.integer(UInt64.self))
+            let transaction = kind == 9 ? try TransactionMark(from: &reader) : nil
             let body = try reader.document(validating: validating)
-            self = .reply(GroupReply(body: body, documents: try reader.documents(validating: validating)))
+            var reply = GroupReply(body: body, documents: try reader.documents(validating: validating))
+            (reply.time, reply.transaction) = (time, transaction)
+            self = .reply(reply)
         case 1:
             let known = try reader.integer(UInt8.self)
             let node = try reader.integer(UInt64.self)

@@ -28,10 +28,11 @@ public struct SessionStamp: Hashable, Sendable {
 /// On the wire between nodes, all integers little-endian:
 ///
 /// ```
-/// format u8 = 1 ‖ operation u8 ‖ flags u8 (1 session, 2 statement ids, 4 read version, 8 attempt, 16 token, 32 groups)
+/// format u8 = 1 ‖ operation u8 ‖ flags u8
+///     (1 session, 2 statement ids, 4 read version, 8 attempt, 16 token, 32 groups, 64 time, 128 transaction)
 /// collection u32 ‖ epoch u64 ‖ budget u32
 /// [session 16 bytes ‖ transaction number i64] [count u32 ‖ statement id i32 …] [read version u64] [attempt u64]
-/// [token u64] [count u32 ‖ group u32 …]
+/// [token u64] [count u32 ‖ group u32 …] [time u64] [TransactionMark]
 /// body (BSON) ‖ count u32 ‖ document (BSON) …
 /// ```
 public struct GroupRequest: Sendable {
@@ -55,6 +56,10 @@ public struct GroupRequest: Sendable {
     /// The groups that a `find` or `aggregate` is about, when one node is to read its replicas of them together
     /// (`JointRead`); empty for the one that is asked.
     public var groups: [GroupID]
+    /// The newest version that the sender has heard of: what the request writes comes after it. Zero from senders that
+    /// keep no time, and in a cluster below ``Level/transactions``.
+    public var time = Version.zero
+    public var transaction: TransactionMark?
     /// How long the sender still waits; 0 means without a limit.
     public var budgetMilliseconds: UInt32
     /// The command's arguments; each ``GroupOperation`` says which.
@@ -99,6 +104,8 @@ public struct GroupRequest: Sendable {
     private static let hasAttempt: UInt8 = 8
     private static let hasToken: UInt8 = 16
     private static let hasGroups: UInt8 = 32
+    private static let hasTime: UInt8 = 64
+    private static let hasTransaction: UInt8 = 128
 
     /// The bytes that ``init(decoding:validating:)`` reads.
     public func encoded() -> [UInt8] {
@@ -110,7 +117,7 @@ public struct GroupRequest: Sendable {
 
     /// No less than the bytes of the encoded request.
     public var encodedBytesMax: Int {
-        documents.reduce(96 + (statementIDs.count + groups.count) * 4 + body.byteCount) { $0 + $1.byteCount }
+        documents.reduce(144 + (statementIDs.count + groups.count) * 4 + body.byteCount) { $0 + $1.byteCount }
     }
 
     /// Appends what ``encoded()`` returns.
@@ -128,6 +135,8 @@ public struct GroupRequest: Sendable {
         if attempt != nil { flags |= Self.hasAttempt }
         if token != nil { flags |= Self.hasToken }
         if !groups.isEmpty { flags |= Self.hasGroups }
+        if time != .zero { flags |= Self.hasTime }
+        if transaction != nil { flags |= Self.hasTransaction }
         writer.append(flags)
         writer.append(collection.rawValue)
         writer.append(epoch)
@@ -148,6 +157,8 @@ public struct GroupRequest: Sendable {
             writer.append(UInt32(groups.count))
             for group in groups { writer.append(group.rawValue) }
         }
+        if time != .zero { writer.append(time.rawValue) }
+        transaction?.append(to: &writer)
         writer.append(body.bytes)
         writer.append(UInt32(documents.count))
         for document in documents { writer.append(document.bytes) }
@@ -167,12 +178,6 @@ public struct GroupRequest: Sendable {
             throw ProtocolError("operation \(number) is not known")
         }
         let flags = try reader.integer(UInt8.self)
-        let known =
-            Self.hasSession | Self.hasStatementIDs | Self.hasReadVersion | Self.hasAttempt | Self.hasToken
-            | Self.hasGroups
-        guard flags & ~known == 0 else {
-            throw ProtocolError("request flags \(flags) are not known")
-        }
         let collection = CollectionID(try reader.integer(UInt32.self))
         let epoch = try reader.integer(UInt64.self)
         let budget = try reader.integer(UInt32.self)
@@ -198,6 +203,8 @@ public struct GroupRequest: Sendable {
             let count = try reader.count(ofAtLeast: 4)
             for _ in 0..<count { groups.append(GroupID(try reader.integer(UInt32.self))) }
         }
+        let time = Version(flags & Self.hasTime != 0 ? try reader.integer(UInt64.self) : 0)
+        let transaction = flags & Self.hasTransaction != 0 ? try TransactionMark(from: &reader) : nil
         let body = try reader.document(validating: validating)
         let documents = try reader.documents(validating: validating)
         try reader.expectEnd()
@@ -205,6 +212,7 @@ public struct GroupRequest: Sendable {
             operation, collection: collection, epoch: epoch, session: session, statementIDs: statementIDs,
             attempt: attempt, readVersion: readVersion, token: token, groups: groups, budgetMilliseconds: budget,
             body: body, documents: documents)
+        (self.time, self.transaction) = (time, transaction)
     }
 }
 

@@ -166,7 +166,13 @@ public final class JointReader {
     }
 
     private func carryOut(_ waiting: Waiting, _ shares: [GroupShare], at version: Version) {
-        let completion = waiting.completion
+        let completion = { (result: Result<GroupReply, GroupFailure>) in
+            guard waiting.request.time != .zero, case .success(var reply) = result else {
+                return waiting.completion(result)
+            }
+            reply.time = version
+            waiting.completion(.success(reply))
+        }
         let read: JointRead
         do throws(GroupFailure) {
             read = try JointRead(waiting.request, shares, at: version, clock.context)

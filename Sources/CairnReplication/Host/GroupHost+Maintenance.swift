@@ -109,6 +109,8 @@ extension GroupHost {
         if (try? replica.core.transferLeadership(to: target)) != nil { markDirty(replica) }
     }
 
+    private static let unreplicatedWorkNanoseconds: UInt64 = 2_000_000_000
+
     /// Gives the office to the node that should have it, once that node was fit for it for a while.
     private func prefer(_ preferred: NodeID, in replica: Replica) {
         guard now >= replica.nextTransferAttempt else { return }
@@ -125,7 +127,8 @@ extension GroupHost {
             replica.preferredReadySince = now
             return
         }
-        guard now >= since + options.preferredLeaderNanoseconds else { return }
+        let patience = replica.stateMachine.hasUnreplicatedWork ? Self.unreplicatedWorkNanoseconds : 0
+        guard now >= since + options.preferredLeaderNanoseconds + patience else { return }
         replica.preferredReadySince = nil
         replica.nextTransferAttempt = now + 4 * options.preferredLeaderNanoseconds
         if (try? replica.core.transferLeadership(to: preferred)) != nil { markDirty(replica) }

@@ -64,12 +64,16 @@ public protocol ReplicatedStateMachine: AnyObject {
 
     /// Asks for ``durableIndex`` to advance, because the log that only this tablet pins grows too long. Returns at once.
     func advanceDurability()
+
+    /// Whether the leader holds work in memory alone, such as open transactions. A planned move waits a little for it.
+    var hasUnreplicatedWork: Bool { get }
 }
 
 extension ReplicatedStateMachine {
     /// A tablet that flushes by itself soon enough needs no reminder.
     public func advanceDurability() {}
     public var unflushedBytes: Int { 0 }
+    public var hasUnreplicatedWork: Bool { false }
 
     /// A tablet that cannot tell never is.
     public var damage: String? { nil }

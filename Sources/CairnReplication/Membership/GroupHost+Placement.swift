@@ -16,7 +16,7 @@ extension GroupHost {
         replica.wantedVoters = voters.sorted()
         if preferredLeader != replica.preferredLeader {
             replica.preferredLeader = preferredLeader
-            replica.preferredReadySince = 0
+            replica.preferredReadySince = now - min(now, options.preferredLeaderNanoseconds)
             replica.nextTransferAttempt = 0
             // A quiet group is not looked after until something happens in it.
             if replica.role.isLeader {

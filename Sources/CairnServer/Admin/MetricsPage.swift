@@ -1,3 +1,4 @@
+import CairnBSON
 import CairnReplication
 import CairnStorage
 
@@ -69,7 +70,25 @@ enum MetricsPage {
         page.add(
             "cairn_storage_replaced_bytes", .gauge,
             "Bytes of tables that the originals of spread collections keep, for 11 minutes.", replaced)
+        await addTransactions(of: node, to: &page)
         return page.text
+    }
+
+    private static func addTransactions(of node: Node, to page: inout PrometheusText) async {
+        let counts = await node.loops[0].transactionCounts()
+        page.add(
+            "cairn_transactions_total", .counter, "Transactions of this node's clients.",
+            [("started", counts.started), ("committed", counts.committed), ("aborted", counts.aborted)]
+                .map { ("event=\"\($0)\"", "\($1)") })
+        var held: [Document] = []
+        for loop in node.loops { held += await loop.heldTransactions() }
+        page.add(
+            "cairn_transactions_held", .gauge, "Transactions in the groups that this node leads.",
+            ["open", "staged"].map { state in ("state=\"\(state)\"", "\(held.count { $0["state"] == .text(state) })") })
+        func sum(_ field: String) -> Int { held.reduce(0) { $0 + Int($1[field]?.int64Exactly ?? 0) } }
+        page.add("cairn_transaction_locks", .gauge, "Documents and unique values that they have locked.", sum("locks"))
+        page.add("cairn_transaction_bytes", .gauge, "Bytes that they have written.", sum("bytes"))
+        page.add("cairn_transaction_waiting_requests", .gauge, "Requests that wait for their end.", sum("waiting"))
     }
 }
 

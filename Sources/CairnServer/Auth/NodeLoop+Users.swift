@@ -87,7 +87,7 @@ extension NodeLoop {
                 command.specification.kind != .getmore && account.map { command.isGranted(request, to: $0) } == true
             if !goesOn { interrupt(connection) }
         }
-        router?.closeCursors { users.account(of: $0.name)?.tenure != $0.tenure }
+        router?.endWork { users.account(of: $0.name)?.tenure != $0.tenure }
     }
 
     /// Stores the change that `make` works out from the newest directory, and returns once this node goes by it.

@@ -18,6 +18,7 @@ enum ClusterCommands {
                 if invocation.connection.login.account?.rights.allow(onCluster: [.internal]) == false {
                     reply.append("mayRoute", false)
                 }
+                if let level = node.router?.level { reply.append("level", .int32(Int32(level.rawValue))) }
                 reply.append(elementsOf: node.shared.layout.document)
                 reply.append("ok", 1.0)
                 return reply.finish()
@@ -42,6 +43,15 @@ enum ClusterCommands {
             "residentBytes": .int64(Int64(MachineFacts.residentBytes())),
             "connections": .int64(Int64(shared.connectionCount.open)),
         ]
+        var held: [Document] = []
+        for loop in node.siblings { held += await loop.heldTransactions() }
+        // Those that somebody waits for, and then the oldest.
+        func rank(_ one: Document) -> (Int64, Int64) {
+            (one["waiting"]?.int64Exactly ?? 0, one["millis"]?.int64Exactly ?? .max)
+        }
+        reply.append("transactionCount", .int64(Int64(held.count)))
+        reply.append(
+            "transactions", .array(BSONArray(held.sorted { rank($0) > rank($1) }.prefix(100).map { .document($0) })))
         if !shared.warnings.isEmpty { reply.append("warnings", .array(BSONArray(shared.warnings.map { .text($0) }))) }
         if let levels = node.peers?.levels {
             reply.append("level", .int32(Int32(levels.level.rawValue)))

@@ -75,7 +75,10 @@ struct CommandTable: Sendable {
                 ServerParameters.commands + InventoryCommands.all + (includesTestCommands ? FailPointCommand.all : []),
                 .server
             ),
-            (routed(RoutedCommand.reads + RoutedCommand.writes + RoutedCommand.reports), nil),
+            (
+                routed(RoutedCommand.reads + RoutedCommand.writes + RoutedCommand.reports + RoutedCommand.transactions),
+                nil
+            ),
             (routed(RoutedCommand.collections), .collection), (routed(RoutedCommand.indexes), .index),
         ]
         commands = lists.flatMap { list, kind in

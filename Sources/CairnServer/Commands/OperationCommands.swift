@@ -72,7 +72,9 @@ extension NodeLoop {
     ///   - idleConnections: whether connections that wait for their client's next command are among them.
     ///   - idleCursors: whether cursors follow that wait for their client's next `getMore`.
     func currentOperations(idleConnections: Bool = false, idleCursors: Bool = false) -> [Document] {
-        let operations = sessions.connections.values.filter { $0.current != nil || idleConnections }.map(describe)
+        let operations =
+            sessions.connections.values.filter { $0.current != nil || idleConnections }.map(describe)
+            + (router?.openTransactions(host: "\(shared.configuration.address.client)") ?? [])
         guard idleCursors, let router else { return operations }
         return operations + router.idleCursors(host: "\(shared.configuration.address.client)")
     }

@@ -40,6 +40,16 @@ enum ServerParameters {
         ServerParameter(
             name: "maxBsonObjectSize", read: { _ in .int32(Int32(WireLimits.documentBytesMax)) }, write: nil,
             isSetAtStartup: false),
+        ServerParameter(
+            name: "minSnapshotHistoryWindowInSeconds", read: { .int32(Int32($0.shared.configuration.historySeconds)) },
+            write: nil),
+        ServerParameter(
+            name: "transactionLifetimeLimitSeconds",
+            read: { .int32(Int32(($0.router?.options.transactionNanoseconds ?? 0) / 1_000_000_000)) }
+        ) { value, node in
+            let seconds = try whole(value, "transactionLifetimeLimitSeconds", 1...60)
+            for loop in node.siblings { await loop.setTransactionLifetime(seconds: seconds) }
+        },
         ServerParameter(name: "ttlMonitorSleepSecs", read: { .int32(Int32(clamping: $0.expirySleepSeconds)) }) {
             value, node in
             let seconds = Int(try whole(value, "ttlMonitorSleepSecs", 1...Int64(Int32.max)))

@@ -17,7 +17,7 @@ public enum ConfigurationLoader {
         "raft.heartbeat-ms", "raft.election-timeout-ms", "raft.quiet-after-ms", "raft.log-bytes", "raft.log-entries",
         "storage.reserve-bytes", "storage.memtable-bytes", "storage.cache-bytes", "storage.memory-bytes",
         "storage.tablet-wal", "storage.reader-threads",
-        "storage.compaction-bytes-per-second", "storage.ttl-sleep-seconds",
+        "storage.compaction-bytes-per-second", "storage.ttl-sleep-seconds", "storage.history-seconds",
         "encryption.key-file", "encryption.key", "encryption.key-command",
         "encryption.previous-key-file", "encryption.previous-key", "encryption.previous-key-command",
         "security.users", "security.iterations", "security.tls", "security.peers", "security.certificate",
@@ -113,6 +113,7 @@ public enum ConfigurationLoader {
             result.compactionBytesPerSecond = value
         }
         if let value = try reader.integer("storage.ttl-sleep-seconds") { result.expirySleepSeconds = value }
+        if let value = try reader.integer("storage.history-seconds") { result.historySeconds = value }
         if let value = try reader.boolean("storage.tablet-wal") { result.tabletsHaveWAL = value }
         result.encryption = try masterKey("key", reader)
         result.previousEncryption = try masterKey("previous-key", reader)

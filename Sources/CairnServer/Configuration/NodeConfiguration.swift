@@ -82,7 +82,7 @@ public struct NodeConfiguration: Sendable {
     public var eventLoops = 1
     /// The newest level that the node says it knows. Below this build's, it keeps the cluster where older builds can
     /// still come back.
-    public var level = 2
+    public var level = 3
     var newestLevel: Level { Level(rawValue: UInt16(clamping: level)) }
     /// A name that all nodes of a cluster share; peers of another name are refused.
     public var clusterName = "cairn"
@@ -123,6 +123,8 @@ public struct NodeConfiguration: Sendable {
     public var compactionBytesPerSecond = 0
     /// Seconds between two passes over the indexes that delete documents (1 to 86,400), as MongoDB's `ttlMonitorSleepSecs`.
     public var expirySleepSeconds = 60
+    /// For how long snapshot reads can go back (75 seconds to 7 days). It has to outlast a transaction.
+    public var historySeconds = 75
     /// Bytes of the data folder's disk that stay free: below, the node takes no writes but deletes (1 MiB to 1 TiB).
     public var spaceReserveBytes = 256 << 20
     /// Log bytes that a group may keep beyond what its tablet has made durable, before lagging peers get a snapshot.
@@ -194,7 +196,8 @@ public struct NodeConfiguration: Sendable {
         try check(
             (10...60_000).contains(longTurnMilliseconds), "log.long-turn-ms",
             "\(longTurnMilliseconds) is not in 10...60000", "leave it out")
-        try check((1...2).contains(level), "node.level", "\(level) is not in 1...2", "leave it out")
+        let newest = Int(Level.known.upperBound.rawValue)
+        try check((1...newest).contains(level), "node.level", "\(level) is not in 1...\(newest)", "leave it out")
         try check((1...64).contains(eventLoops), "node.event-loops", "\(eventLoops) is not in 1...64", "leave it out")
         try check(
             !clusterName.isEmpty && clusterName.utf8.count <= 64, "cluster.name", "the name is empty or over 64 bytes",
@@ -267,6 +270,9 @@ public struct NodeConfiguration: Sendable {
         try check(
             (1...86_400).contains(expirySleepSeconds), "storage.ttl-sleep-seconds",
             "\(expirySleepSeconds) is not in 1...86400", "leave it out")
+        try check(
+            (75...604_800).contains(historySeconds), "storage.history-seconds",
+            "\(historySeconds) is not in 75...604800", "leave it out")
         for text in listenAddresses {
             try check(clientEndpoint(text) != nil, "node.listen", "'\(text)' is no address", "write HOST or HOST:PORT")
         }

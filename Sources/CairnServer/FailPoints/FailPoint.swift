@@ -88,6 +88,7 @@ struct CommandFailurePlan: Sendable, Hashable {
     private let errorCode: Int32?
     /// Labels that stand in for those that the server would give; nil leaves them to the server.
     private let errorLabels: [String]?
+    var hasLabels: Bool { errorLabels != nil }
     /// Added to the answer of a command that was carried out.
     let writeConcernError: Document?
 

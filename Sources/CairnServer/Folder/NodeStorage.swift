@@ -223,6 +223,7 @@ final class NodeStorage: Sendable {
     private func databaseOptions(_ shared: NodeShared) -> GroupDatabaseOptions {
         var options = GroupDatabaseOptions()
         options.newestLevel = configuration.newestLevel
+        options.historyMilliseconds = UInt64(configuration.historySeconds) * 1_000
         options.cursorSeed = UInt64.random(in: 1 ... .max)
         options.defects = configuration.defects
         options.spill = spill

@@ -16,6 +16,7 @@ extension NodeLoop {
         } catch {
             shared.logger.error("the cluster's new level cannot be written", metadata: ["reason": "\(error)"])
         }
+        adopt(peers.levels.level)
         for group in replicas.groupsInOrder { group.clusterLevel = peers.levels.level }
     }
 }

@@ -61,6 +61,8 @@ actor NodeLoop {
     var judgedPeersAt: UInt64 = 0
     /// Whether a look through the catalog is under way; with many collections it takes more than a second.
     private var resumesCatalogWork = false
+    /// See ``runErrandsOfTransactions()``.
+    var groupsOnErrands: Set<GroupID> = []
     /// The reads of the users that callers wait for; the first loop does them for all.
     var userReads = UserReads()
     private var userWatch: RepeatedTask?
@@ -116,6 +118,7 @@ actor NodeLoop {
         self.storage = storage
         router?.spill = storage.spill
         self.peers = peers
+        adopt(peers.levels.level)
         let transport = NodeTransport(eventLoop: eventLoop)
         transport.use(peers.hostConnections())
         self.transport = transport
@@ -212,6 +215,7 @@ actor NodeLoop {
         router?.tick()
         followLevel()
         replicas.everySecond()
+        runErrandsOfTransactions()
         keepReplicas()
         watchLayout()
         replicas.setNeedsFlush()

@@ -16,8 +16,7 @@ final class ClientSessions {
     var longAnswers: [String: (byteCount: Int, at: NIODeadline)] = [:]
     /// Long answers that wait for room, in order.
     var answersWaiting: Deque<WaitingAnswer> = []
-    /// What replies have at their end, renewed every second.
-    private(set) var clusterTime = ClusterTime.fields(wallMilliseconds: LoopClock.wallMilliseconds)
+    var clusterTime = ClusterTime()
 
     /// Connections that were written to in this turn of the loop.
     private var unflushed: [ClientConnection] = []
@@ -57,7 +56,7 @@ final class ClientSessions {
     }
 
     func everySecond() {
-        clusterTime = ClusterTime.fields(wallMilliseconds: LoopClock.wallMilliseconds)
+        clusterTime.followWallClock()
         guard !longAnswers.isEmpty else { return }
         let now = NIODeadline.now()
         longAnswers = longAnswers.filter { now - $0.value.at < Self.longAnswerMemory }

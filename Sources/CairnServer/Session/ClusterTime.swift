@@ -1,19 +1,48 @@
 import CairnBSON
+import CairnProtocol
 
-/// The time that MongoDB's servers add to their replies: `operationTime`, which a driver names in the next reads of a causally
-/// consistent session (`readConcern.afterClusterTime`), and `$clusterTime`, which it passes on to other servers.
+/// The time that replies have at their end: `operationTime`, which a driver names in the next reads of a causally
+/// consistent session (`readConcern.afterClusterTime`), and `$clusterTime`, which it passes on to other nodes.
 ///
-/// A read in Cairn sees all that was acknowledged before it began, whichever node answered, so nobody ever has to wait for such a time. It
-/// is the wall clock's second.
-enum ClusterTime {
-    /// What a reply has at its end.
-    static func fields(wallMilliseconds: Int64) -> Document {
-        let time = Timestamp(seconds: UInt32(truncatingIfNeeded: wallMilliseconds / 1_000), increment: 1)
-        // Without access control there is no key to sign with; MongoDB says so in the same way.
+/// It is at or above the version of all that the command wrote or read.
+struct ClusterTime {
+    private var version = Version.zero
+    /// The fields, in which the two timestamps are overwritten: under load each reply has new ones.
+    private var bytes: [UInt8]
+    private let places: [Int]
+
+    init() {
+        // Nothing is signed. A time that a client names is bounded instead, by the node's own clock.
         let signature: Document = ["hash": .binary(Binary([UInt8](repeating: 0, count: 20)[...])), "keyId": .int64(0)]
-        return [
-            "$clusterTime": ["clusterTime": .timestamp(time), "signature": .document(signature)],
-            "operationTime": .timestamp(time),
+        let unset = Value.timestamp(Timestamp(rawValue: .max))
+        let fields: Document = [
+            "$clusterTime": ["clusterTime": unset, "signature": .document(signature)], "operationTime": unset,
         ]
+        bytes = Array(fields.bytes)
+        places = bytes.ranges(of: [UInt8](repeating: 0xFF, count: 8)).map(\.lowerBound)
+        followWallClock()
     }
+
+    /// A loop that hears nothing of the groups would else name a time long ago.
+    mutating func followWallClock() {
+        advance(to: VersionClock.version(milliseconds: UInt64(clamping: LoopClock.wallMilliseconds / 1_000 * 1_000)))
+    }
+
+    mutating func fields(atLeast time: Version) -> Document {
+        advance(to: time)
+        return Document(trusted: bytes[...])
+    }
+
+    private mutating func advance(to time: Version) {
+        guard time > version else { return }
+        version = time
+        let stamp = Timestamp(time).rawValue
+        for place in places {
+            for byte in 0..<8 { bytes[place + byte] = UInt8(truncatingIfNeeded: stamp >> UInt64(8 * byte)) }
+        }
+    }
+}
+
+extension NodeLoop {
+    var clusterTime: Document { sessions.clusterTime.fields(atLeast: router?.time ?? .zero) }
 }

@@ -35,14 +35,22 @@ extension NodeLoop {
             return ["help": .string(BSONString("help for: \(command.name) \(command.help)")), "ok": .double(1)]
         }
         noteSession(of: request.body, by: connection.login.account?.name)
-        let isRetryableWrite = command.isWrite && request.body["txnNumber"] != nil
+        // A read outside snapshots is linearizable whatever time it names. Strangers have no routed commands.
+        if command.isRouted {
+            if let time = generic.clusterTime { router?.hear(time) }
+            if let time = generic.afterClusterTime { router?.hear(time) }
+        }
+        let isEnd = generic.isInTransaction && command.name.hasSuffix("Transaction")
+        let isRetryableWrite = generic.isInTransaction ? isEnd : command.isWrite && request.body["txnNumber"] != nil
         let plan = shared.failPoints.plan(
             for: [command.name, request.name], applicationName: connection.applicationName ?? request.applicationName,
             namespace: request.namespace)
         if let plan {
             await pause(milliseconds: plan.blockMilliseconds, on: connection)
             if plan.closesConnection { return nil }
-            if let error = plan.error(isRetryableWrite: isRetryableWrite) { return error }
+            if let error = plan.error(isRetryableWrite: isRetryableWrite) {
+                return generic.isInTransaction && !plan.hasLabels ? Router.labelled(error, isEnd: isEnd) : error
+            }
         }
         let start = NIODeadline.now()
         var reply =
@@ -74,6 +82,10 @@ extension NodeLoop {
         if request.envelope.compressor != nil { try checkCompression(of: request, as: command, on: connection) }
         if shared.standing.isAside { try refuseWhileAside(command) }
         let generic = if let checked { try checked.get() } else { try request.check(as: command) }
+        if generic.isInTransaction, !command.isRouted, !command.specification.traits.contains(.transactional) {
+            throw QueryError(
+                .operationNotSupportedInTransaction, "Cannot run '\(command.name)' in a multi-document transaction.")
+        }
         if let account = heldAccount(on: connection) { try authorize(request, as: command, by: account) }
         return generic
     }

@@ -8,9 +8,7 @@ import NIOCore
 // The way of clients' messages into a loop and of its answers out.
 extension NodeLoop {
     func open(_ channel: any Channel) -> ConnectionID {
-        // Only clients have cursors, which any of their connections may ask for; see `route(_:)`.
-        router?.numberCursors(ofPlace: index)
-        return sessions.open(channel)
+        sessions.open(channel)
     }
 
     func close(_ id: ConnectionID) {
@@ -177,7 +175,7 @@ extension NodeLoop {
             guard envelope.expectsReply, !connection.isClosed else { return nil }
             let reply = Router.errorReply(QueryError(.invalidBSON, "\(problem)"))
             write(
-                envelope.encode(reply, appendix: sessions.clusterTime, requestID: sessions.nextRequestID()),
+                envelope.encode(reply, appendix: clusterTime, requestID: sessions.nextRequestID()),
                 to: connection)
         }
         return nil

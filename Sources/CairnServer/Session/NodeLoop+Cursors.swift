@@ -10,10 +10,16 @@ extension NodeLoop {
     /// id names.
     func route(_ command: ClientCommand) async -> Document {
         if siblings.count > 1 {
+            // A session's connections may be on any loops, and its transaction is on one. So are its cursors then.
+            if let session = command.session, command.body["autocommit"] != nil {
+                let home = siblings[Int(session.sessionLow % UInt64(siblings.count))]
+                guard home !== self else { return await runHere(command) }
+                return await carryOut(command, on: home)
+            }
             switch command.name {
             case "getMore":
                 if let id = command.body["getMore"]?.int64Exactly, let owner = owner(ofCursor: id), owner !== self {
-                    return await owner.carryOut(command)
+                    return await carryOut(command, on: owner)
                 }
             case "killCursors":
                 if let reply = await killCursors(command) { return reply }
@@ -23,7 +29,23 @@ extension NodeLoop {
         return await runHere(command)
     }
 
+    /// The two routers tell each other their times, as if they were one.
+    private func carryOut(_ command: ClientCommand, on other: NodeLoop) async -> Document {
+        await other.exchange(time: router?.time)
+        let reply = await other.carryOut(command)
+        exchange(time: await other.exchange(time: nil))
+        return reply
+    }
+
+    @discardableResult
+    private func exchange(time: Version?) -> Version? {
+        if let time { router?.hear(Timestamp(time)) }
+        return router?.time
+    }
+
     private func runHere(_ command: ClientCommand) async -> Document {
+        // Only clients have cursors, which any of their connections may ask for.
+        router?.numberCursors(ofPlace: index)
         guard let router else { return Router.errorReply(QueryError(.shutdownInProgress, "the node is starting")) }
         return await router.run(command)
     }
@@ -113,6 +135,7 @@ extension NodeLoop {
         func isMeant(_ user: Name?) -> Bool { users.map { user.map($0.contains) ?? false } ?? true }
         sessions.recentSessions.end(ids, where: isMeant)
         router?.closeCursors(ofSessions: ids) { isMeant($0?.name) }
+        router?.abortTransactions(ofSessions: ids, where: isMeant)
         let ended = ids.map(Set.init)
         for other in sessions.connections.values where other.id != connection && isMeant(other.login.account?.name) {
             guard let session = other.current?.request.body["lsid"]?.asDocument?["id"]?.asBinary else { continue }

@@ -17,6 +17,11 @@ final class GroupCaller {
     /// The numbers of tries to come are above this one.
     private var attemptFloor: UInt64 = 0
     private var lastToken: UInt64
+    var level = Level.first
+    /// The newest version that it has heard of.
+    private(set) var time = Version(1)
+    /// No version up to this one was too far ahead when the clock was last read.
+    private var believable = Version.zero
 
     init(
         layout: ClusterLayout, gateway: any GroupGateway, clock: any RouterClock, options: RouterOptions,
@@ -42,6 +47,24 @@ final class GroupCaller {
 
     /// The node that would be asked for the group now; nil when there is no such group.
     func leader(of group: GroupID) -> NodeID? { gateway.leader(of: group) ?? leaders.node(leading: group) }
+
+    // MARK: - Time
+
+    /// Half of what groups allow, so that they take whatever a router passes on.
+    private static let aheadMillisecondsMax = VersionClock().driftMillisecondsMax / 2
+
+    /// - Returns: false, and takes nothing in, when the version is too far ahead: one broken clock must not move all.
+    @discardableResult
+    func hear(_ version: Version) -> Bool {
+        guard version > time else { return true }
+        if version > believable {
+            let wall = UInt64(clamping: clock.wallMilliseconds)
+            believable = VersionClock.version(milliseconds: wall + Self.aheadMillisecondsMax)
+            guard version <= believable else { return false }
+        }
+        time = version
+        return true
+    }
 
     // MARK: - Numbers
 
@@ -88,6 +111,7 @@ final class GroupCaller {
     private func gather(
         _ questions: [Question], _ context: CommandContext
     ) async -> [(result: GroupResult, node: NodeID)] {
+        if let transaction = context.transaction { return await ask(questions, in: transaction, context) }
         let answers = Answers(count: questions.count, isInterruptible: questions.allSatisfy(\.isInterruptible))
         var attempts: [Attempt] = []
         attempts.reserveCapacity(questions.count)
@@ -105,6 +129,7 @@ final class GroupCaller {
 
     /// Asks one group and waits for its answer.
     func ask(_ question: Question, _ context: CommandContext) async -> GroupResult {
+        if let transaction = context.transaction { return await ask([question], in: transaction, context)[0].result }
         let awaited = Awaited<GroupResult>()
         let attempt = Attempt(caller: self, question: question, deadline: context.deadline) { result, _ in
             awaited.set(result)
@@ -212,6 +237,7 @@ private final class Attempt {
         askedAt = now
         var request = question.request
         request.token = token
+        if caller.level >= .transactions { request.time = caller.time }
         if deadline != .max {
             // A little less than there is, so that a group's word that the time is over comes before nobody waits for
             // it.
@@ -236,6 +262,7 @@ private final class Attempt {
             }
             return
         }
+        if case .success(let reply) = result { caller.hear(reply.time) }
         if question.node != nil { return finish(result) }
         switch result {
         case .success:

@@ -33,6 +33,10 @@ extension Router {
         {
             descriptor.addCollatedID(collations: version)
         }
+        if let transaction = context.clientsTransaction {
+            try keep(descriptor, in: transaction)
+            return descriptor
+        }
         let entry = CatalogEntry(descriptor, state: state, since: clock.wallMilliseconds)
         guard try await addCatalogEntry(entry, context) else { return nil }
         if !descriptor.isView { shardMap.remember(descriptor, as: namespace) }

@@ -25,8 +25,17 @@ extension Router {
         _ namespace: Namespace, fresh: Bool = false, _ context: CommandContext
     ) async throws(QueryError) -> CollectionDescriptor? {
         if let fixed = CatalogCollections.descriptor(of: namespace) { return fixed }
-        if !fresh, let known = shardMap[namespace] { return known }
-        return try await settledEntry(namespace, context)?.descriptor
+        if let made = context.transaction?.created(namespace) { return made }
+        let found =
+            if !fresh, let known = shardMap[namespace] { known } else {
+                try await settledEntry(namespace, context)?.descriptor
+            }
+        if let transaction = context.transaction, let used = transaction.state.collections[namespace], found?.id != used
+        {
+            transaction.state.transientFailure = .snapshotUnavailable(namespace.description)
+            throw .snapshotUnavailable(namespace.description)
+        }
+        return found
     }
 
     /// The entry of a name, straight from the meta group; nil when there is none. Not while the collection is between

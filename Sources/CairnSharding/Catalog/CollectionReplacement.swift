@@ -22,6 +22,7 @@ extension Router {
             renamed.database = target.database
             renamed.name = target.collection
             renamed.epoch += 1
+            renamed.readableSince = max(current.readableSince, renamingVersion)
             if let old = try await changeable(target, context) {
                 if let model, old.options != model.options || Set(old.indexes) != Set(model.indexes) {
                     throw QueryError(

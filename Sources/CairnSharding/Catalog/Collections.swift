@@ -8,7 +8,7 @@ extension Router {
     static let ignoredOptions: Set<String> = [
         "create", "$db", "lsid", "$clusterTime", "writeConcern", "autoIndexId", "storageEngine", "maxTimeMS",
         "indexOptionDefaults", "$readPreference", "readConcern", "txnNumber", "apiVersion", "apiStrict",
-        "apiDeprecationErrors", "idIndex", "flags",
+        "apiDeprecationErrors", "idIndex", "flags", "autocommit", "startTransaction",
     ]
 
     /// `create`. `placement: "single"` keeps the collection in one group.
@@ -22,8 +22,8 @@ extension Router {
         let options = try CollectionOptions(creating: command.body)
         while true {
             if let existing = try await catalogued(namespace, fresh: true, command.context) {
-                // The same again is no error, as in MongoDB 7.
-                guard existing.options == options.document else {
+                // The same again is no error, as in MongoDB 7, except in a transaction.
+                guard existing.options == options.document, command.context.transaction == nil else {
                     throw QueryError(.namespaceExists, "Collection \(namespace) already exists.")
                 }
                 return Router.done
@@ -116,6 +116,7 @@ extension Router {
             renamed.database = to.database
             renamed.name = to.collection
             renamed.epoch += 1
+            renamed.readableSince = max(current.readableSince, renamingVersion)
             let entry = CatalogEntry(renamed, since: clock.wallMilliseconds)
             if try await replaceCatalogEntry(entry, ifEpoch: current.epoch, context) {
                 try await finishRename(renamed, from: from, to: to, context)

@@ -94,7 +94,7 @@ public struct ClientCommand: Sendable {
 
     /// - Throws: code 72 when a driver has numbered a statement about many documents.
     func refuseNumber(for what: String) throws(QueryError) {
-        guard body["txnNumber"] != nil else { return }
+        guard body["txnNumber"] != nil, !isInTransaction else { return }
         throw QueryError(.invalidOptions, "Cannot use (or request) retryable writes with \(what)")
     }
 

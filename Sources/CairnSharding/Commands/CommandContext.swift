@@ -17,6 +17,8 @@ struct CommandContext: Sendable {
     var account: Account?
     /// The version at which groups are read; nil for one that the read chooses.
     var readVersion: Version?
+    /// The transaction that it is a part of, or the snapshot that it reads at.
+    var transaction: RouterTransaction?
 
     /// For work that no client waits for, and for steps that are bounded by their size.
     static let endless = CommandContext(deadline: .max)
@@ -41,6 +43,9 @@ struct CommandContext: Sendable {
         context.readVersion = version
         return context
     }
+
+    /// The transaction that may write; nil in a snapshot read.
+    var clientsTransaction: RouterTransaction? { transaction?.isClients == true ? transaction : nil }
 
     /// - Throws: code 11601 when the command was killed or its client is gone.
     func checkInterruption() throws(QueryError) {

@@ -21,7 +21,7 @@ package final class RoutedCommand: Sendable {
         self.run = run
     }
 
-    package static let all = reads + writes + collections + indexes + reports
+    package static let all = reads + writes + collections + indexes + reports + transactions
 
     private static let byName = Dictionary(
         uniqueKeysWithValues: all.flatMap { command in

@@ -133,6 +133,9 @@ final class RouterCursor {
         return !isFinished || count == batchSize && leftByLimit > 0
     }
 
+    /// In which a pipeline was begun. What it joins later is read there too.
+    var transaction: RouterTransaction?
+
     /// The cursors that are still open at groups.
     var openStreams: [CursorStream] {
         streams.filter { $0.cursor != 0 } + foreign.flatMap(\.cursor.openStreams)
@@ -143,6 +146,8 @@ final class RouterCursor {
     /// - Parameter batchSize: at most so many; nil for as many as a reply holds.
     func nextBatch(_ batchSize: Int?, _ context: CommandContext) async throws(QueryError) -> [Document] {
         if let tail { return try await tail.nextBatch(batchSize) }
+        var context = context
+        if let transaction { context.transaction = transaction }
         var batch: [Document] = []
         var bytes = 0
         turnBegan = router.clock.nanoseconds
@@ -447,6 +452,7 @@ extension Router {
         _ cursor: RouterCursor, batchSize: Int, isSingleBatch: Bool, _ context: CommandContext
     ) async throws(QueryError) -> Document {
         let batch: [Document]
+        cursor.transaction = context.transaction
         do throws(QueryError) {
             batch = batchSize == 0 ? [] : try await cursor.nextBatch(batchSize, context)
         } catch {

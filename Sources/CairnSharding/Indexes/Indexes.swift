@@ -40,12 +40,19 @@ extension Router {
                 createdCollection = true
             }
         }
-        let (before, descriptor, indexes) = try await declare(wanted, rules, in: namespace, for: command.context)
-        // Also when nothing changed: a former command may have been cut short before its groups were told. What went
-        // before may have taken its time.
-        try await install(descriptor, step(of: command.context))
-        let new = Set(indexes.map(\.id).filter { $0.rawValue + UInt16(wanted.count) >= descriptor.nextIndexID })
-        for index in indexes { try await build(index, of: descriptor, namespace, new: new) }
+        let before: Int
+        let descriptor: CollectionDescriptor
+        if let transaction = context.clientsTransaction {
+            (before, descriptor) = try await declare(wanted, rules, in: namespace, within: transaction, context)
+        } else {
+            let indexes: [IndexDescriptor]
+            (before, descriptor, indexes) = try await declare(wanted, rules, in: namespace, for: command.context)
+            // Also when nothing changed: a former command may have been cut short before its groups were told. What
+            // went before may have taken its time.
+            try await install(descriptor, step(of: command.context))
+            let new = Set(indexes.map(\.id).filter { $0.rawValue + UInt16(wanted.count) >= descriptor.nextIndexID })
+            for index in indexes { try await build(index, of: descriptor, namespace, new: new) }
+        }
         var reply: Document = [
             "numIndexesBefore": .int32(Int32(before)),
             "numIndexesAfter": .int32(Int32(descriptor.clientIndexes.count + 1)),
@@ -56,6 +63,29 @@ extension Router {
         }
         reply.set("ok", .double(1))
         return reply
+    }
+
+    /// In a transaction only a collection gets indexes that it has made itself and not written to: nothing is to fill.
+    ///
+    /// - Returns: how many indexes there were, and the collection with the new ones.
+    private func declare(
+        _ wanted: [IndexDescriptor], _ rules: String?, in namespace: Namespace, within transaction: RouterTransaction,
+        _ context: CommandContext
+    ) async throws(QueryError) -> (before: Int, CollectionDescriptor) {
+        guard let current = try await collection(namespace, context) else { throw .stale }
+        var (new, _, needsOneGroup) = try Router.adding(wanted, rules, to: current)
+        guard new.indexes.count > current.indexes.count else { return (current.clientIndexes.count + 1, current) }
+        guard transaction.created(namespace) != nil, transaction.state.collections[namespace] == nil else {
+            throw QueryError(
+                .operationNotSupportedInTransaction,
+                "Cannot create new indexes on \(namespace) in a multi-document transaction, unless that has made the "
+                    + "collection and not used it yet.")
+        }
+        if needsOneGroup {
+            (new.placement, new.chunks) = (.single, chunks(for: .single, of: new.id, new.database, new.options))
+        }
+        try keep(new, in: transaction)
+        return (current.clientIndexes.count + 1, new)
     }
 
     /// Gives the collection's descriptor the indexes that it lacks, once the collection is where it can have them.

@@ -149,6 +149,7 @@ private final class CollectionCopying {
         var renamed = copy
         renamed.name = source.name
         renamed.epoch += 1
+        renamed.readableSince = router.renamingVersion
         renamed.retriesUntil = now + Self.retriesMilliseconds
         if shape.keepsIdentity { renamed.uuid = source.uuid }
         let outcome = try await router.exchange(

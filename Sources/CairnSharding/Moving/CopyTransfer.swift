@@ -95,7 +95,7 @@ final class CopyTransfer {
             if quietSince != nil { try await quiesce() }
             makesWay = number <= Self.patientRoundsMax && quietSince == nil
             let began = router.clock.nanoseconds
-            let versions = try await router.agreedVersions(of: source.groups, context)
+            let versions = try await router.agreedVersions(of: source.groups, for: source.id, context)
             // Without a common clock there is no moment at which values are unique, so that everything waits for the
             // end.
             guard let version = versions.first, versions.allSatisfy({ $0 == version }) else { return false }

@@ -34,6 +34,10 @@ extension Router {
             allowsDiskUse: command.body.flag("allowDiskUse") ?? true)
         let collation = try given.flatMap { (given) throws(QueryError) in try Collation.parse(given) }
         let pipeline = try await parse(arguments, collation, context)
+        if context.clientsTransaction != nil, pipeline.output != nil || pipeline.report != nil {
+            let stage = (pipeline.output == nil ? stages.first : stages.last)?.first?.name.string ?? ""
+            throw QueryError(.operationNotSupportedInTransaction, "\(stage) cannot be used in a transaction")
+        }
         if pipeline.output != nil {
             let stage = arguments.stages.removeLast().first?.name.string ?? ""
             if command.body["readConcern"]?.asDocument?["level"] == "linearizable" {
@@ -71,6 +75,7 @@ extension Router {
                 id: cursors.newID(random: random), namespace: "\(command.database).$cmd.aggregate", router: self,
                 streams: [], executor: MergeExecution(pipeline), database: command.database)
         }
+        cursor.transaction = context.transaction
         if let output = pipeline.output {
             return try await write(cursor, to: output, for: command)
         }
@@ -141,7 +146,10 @@ extension Router {
             let targets = Targets(try await targets(for: filter, in: descriptor, collation, context).chunks)
             let groups = targets.groups
             // What the router remembers of the joined collections may be what a group has refused.
-            let joined = isRepeated ? nil : joinedCollections(of: pipeline, in: groups, namespace.database)
+            // Those of a snapshot are asked for one by one, so that each is checked against it.
+            let joined =
+                isRepeated || context.transaction != nil
+                ? nil : joinedCollections(of: pipeline, in: groups, namespace.database)
             let isWhole = groups.count == 1 && (!pipeline.needsForeignDocuments || joined != nil)
             var read = GroupRead(.aggregate, on: targets, of: descriptor) {
                 arguments.groupBody(isWhole ? arguments.stages : split.shard, isWhole: isWhole, joining: joined ?? [])

@@ -40,7 +40,7 @@ extension Router {
     ) async throws(QueryError) -> (streams: [CursorStream], isJoint: Bool) {
         let facts = ReadRoute.Read(
             collection: read.descriptor.id, chunkCount: read.targets.chunks.count, jointRequest: read.jointRequest,
-            hasShare: read.share != nil, hasVersion: context.readVersion != nil)
+            hasShare: read.share != nil, hasVersion: context.readVersion != nil || context.transaction != nil)
         var route = ReadRoute(facts, in: readSurroundings, now: clock.nanoseconds, &readMemory, random: random)
         while true {
             let way = route.way
@@ -77,7 +77,9 @@ extension Router {
         var body = ReadBody(share?.body() ?? read.body())
         if moment == .settled { body.askForSettledVersion() }
         var questions = read.targets.questions(read.operation, body.document, of: read.descriptor)
-        let agreed = moment == .agreed ? try await agreedVersions(of: read.targets.groups, context) : nil
+        let agreed =
+            moment == .agreed
+            ? try await agreedVersions(of: read.targets.groups, for: read.descriptor.id, context) : nil
         for place in questions.indices { questions[place].request.readVersion = agreed?[place] ?? context.readVersion }
         let answers = await caller.askNoting(questions, context)
         var streams: [CursorStream] = []
@@ -105,8 +107,10 @@ extension Router {
     }
 
     /// For each group the version to read it at, once all have promised one.
-    func agreedVersions(of groups: [GroupID], _ context: CommandContext) async throws(QueryError) -> [Version] {
-        let questions = groups.map { Question($0, GroupRequest(.promiseReadVersion, collection: .system)) }
+    func agreedVersions(of groups: [GroupID], for collection: CollectionID, _ context: CommandContext)
+        async throws(QueryError) -> [Version]
+    {
+        let questions = groups.map { Question($0, GroupRequest(.promiseReadVersion, collection: collection)) }
         let promised = try await caller.ask(questions, context).replies().map { (reply) throws(QueryError) in
             try PromiseReply(reply.body).promised()
         }

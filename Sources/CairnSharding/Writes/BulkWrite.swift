@@ -59,7 +59,9 @@ private final class BulkWriter {
         self.variables = variables
         options = request.options
         // Its deadline is none or the client's, and holds for statements about many documents too.
-        self.context = CommandContext(deadline: context.deadline, limit: context.deadline, session: context.session)
+        var limited = context
+        limited.limit = context.deadline
+        self.context = limited
     }
 
     /// What the cursor gives out, in the order of the operations.

@@ -167,7 +167,8 @@ final class InsertWriter {
     }
 
     private func sendInOrder(_ indexes: [Int]) async throws(QueryError) {
-        if descriptor.groups.count == 1 {
+        // What a transaction stores behind an error goes with its abort.
+        if descriptor.groups.count == 1 || context.transaction != nil {
             try await send(indexes, ordered: true)
         } else if descriptor.options["validator"] != nil || descriptor.options["collation"] != nil {
             try await sendRunByRun(indexes)

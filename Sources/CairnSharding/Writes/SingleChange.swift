@@ -47,7 +47,8 @@ extension Router {
         carryOut: (SingleChange.Step, ChunkReference, _ attempt: UInt64?) async throws(QueryError) -> Bool
     ) async throws(QueryError) {
         var claim: Claim?
-        if context.session != nil || isRepeated || hasFormerWrites(descriptor) {
+        // A second try in a transaction finds the same document, or the first try's group has aborted it.
+        if context.transaction == nil, context.session != nil || isRepeated || hasFormerWrites(descriptor) {
             let (new, executed) = try await self.claim(
                 change.stamp, statementID: change.statementID, part: change.part, of: descriptor, context)
             if let executed, try await carryOut(.recall(executed.result), executed.chunk, new.attempt) { return }

@@ -12,6 +12,10 @@ struct GenericArguments: Sendable {
     private(set) var isStrict = false
     private(set) var wantsHelp = false
     private(set) var writeConcern: WriteConcern?
+    private(set) var isInTransaction = false
+    /// The newest time that the client has heard of.
+    private(set) var clusterTime: Timestamp?
+    private(set) var afterClusterTime: Timestamp?
 
     /// Those of a command that has none.
     init() {}
@@ -31,13 +35,17 @@ struct GenericArguments: Sendable {
             guard field.kind.accepts(element.type) else { throw field.kind.refusal(of: element.type, in: field.name) }
             switch name {
             case "$db", "lsid": break
+            case "autocommit": isInTransaction = true
+            case "$clusterTime": clusterTime = Self.time(element.value, "clusterTime")
             case "apiVersion": apiVersion = element.value.stringValue
             case "apiStrict":
                 namesAPI = true
                 isStrict = element.value.isTruthy
             case "apiDeprecationErrors": namesAPI = true
             case "help": wantsHelp = element.value.asBool == true
-            case "readConcern": try Self.checkReadConcern(element.value)
+            case "readConcern":
+                try Self.checkReadConcern(element.value)
+                afterClusterTime = Self.time(element.value, "afterClusterTime")
             case "$readPreference": try Self.checkReadPreference(element.value)
             case "writeConcern": writeConcern = try WriteConcern(element.value)
             case "maxTimeMS", "maxTimeMSOpOnly": try Self.checkMilliseconds(element.value, name.string)
@@ -49,6 +57,10 @@ struct GenericArguments: Sendable {
                 ErrorCode(4_886_600), "Provided apiStrict and/or apiDeprecationErrors without passing apiVersion")
         }
         if let apiVersion, apiVersion != "1" { throw QueryError(.apiVersionError, "API version must be \"1\"") }
+    }
+
+    private static func time(_ document: Value, _ name: String) -> Timestamp? {
+        if case .timestamp(let time)? = document.asDocument?[name] { time } else { nil }
     }
 
     /// Refuses what the Stable API does not have, when the client wants nothing else.
@@ -109,31 +121,29 @@ struct GenericArguments: Sendable {
                 switch level.string {
                 // Each read sees all that was acknowledged before, which is at least what any of these asks for.
                 case "local", "available", "majority", "linearizable": break
-                case "snapshot":
-                    throw QueryError(
-                        .invalidOptions,
-                        "readConcern level 'snapshot' is not supported by this version of Cairn: it has no transactions, and "
-                            + "reads at a time in the past are not kept")
+                // The router sees to it.
+                case "snapshot": break
                 default:
                     throw QueryError(
                         .failedToParse,
                         "readConcern.level must be either 'local', 'majority', 'linearizable', 'available', or "
                             + "'snapshot'")
                 }
-            case "afterClusterTime":
+            case "afterClusterTime", "atClusterTime":
                 guard element.value.type == .timestamp else {
                     throw QueryError(
                         .typeMismatch,
-                        "\"afterClusterTime\" had the wrong type. Expected timestamp, found \(element.value.type.alias)"
+                        "\"\(element.name)\" had the wrong type. Expected timestamp, found \(element.value.type.alias)"
                     )
                 }
-            case "atClusterTime":
-                throw QueryError(
-                    .invalidOptions, "readConcern.atClusterTime is not supported by this version of Cairn")
             case "provenance": break
             case let name:
                 throw QueryError(.invalidOptions, "Unrecognized option in readConcern: \(name)")
             }
+        }
+        if concern["atClusterTime"] != nil, concern["level"] != "snapshot" || concern["afterClusterTime"] != nil {
+            throw QueryError(
+                .invalidOptions, "atClusterTime needs the level 'snapshot', and does not go with afterClusterTime")
         }
     }
 

@@ -1,0 +1,107 @@
+import CairnDefects
+import CairnQuery
+import CairnStorage
+
+// Of two transactions that write one document the first wins, and the other hears so at once. Nobody who holds a lock
+// waits for an open transaction, and a staged one waits for nobody, so there is no deadlock.
+extension Evaluator {
+    var hasTransactions: Bool { !transactions.all.isEmpty }
+
+    /// To be called before a record, or a value of a unique index, is written. A transaction keeps it until its end.
+    ///
+    /// - Throws: ``Locked``; in a transaction also ``WriteConflict``, and code 257.
+    @inline(__always)
+    func lock(_ key: [UInt8], in collection: CollectionState) throws {
+        if hasTransactions { try contend(for: key, in: collection.id) }
+    }
+
+    private func contend(for key: [UInt8], in collection: CollectionID) throws {
+        let holder = transactions.locks[key] ?? guardian(of: key, in: collection)
+        guard let transaction else {
+            if let holder, !options.defects.contains(.overlookLocks) { throw Locked(by: holder.id) }
+            return
+        }
+        guard transaction.byteCount <= options.transactionBytesMax,
+            transaction.locks.count <= options.transactionLocksMax
+        else { throw GroupFailure.error(tooLarge) }
+        guard holder !== transaction else { return }
+        // One that is staged may yet be aborted, or commit below the snapshot: it may be the session's own last one.
+        if let holder { throw holder.isOpen ? WriteConflict(holder: holder.id) : Locked(by: holder.id) }
+        if try hasChanged(key, since: transaction.snapshot), !options.defects.contains(.overlookConflicts) {
+            throw WriteConflict(holder: nil)
+        }
+        transactions.lock(key, for: transaction)
+    }
+
+    var tooLarge: QueryError {
+        QueryError(
+            .transactionTooLarge,
+            "a transaction may write \(options.transactionBytesMax >> 20) MiB and \(options.transactionLocksMax) "
+                + "documents and unique values in one group: write less in each")
+    }
+
+    private func guardian(of key: [UInt8], in collection: CollectionID) -> OpenTransaction? {
+        transactions.guards.first { guardian in
+            guard !guardian.isInherited else {
+                return guardian.collections.contains(collection) && !options.defects.contains(.forgetStagedLocks)
+            }
+            return guardian.reads.collections.contains(collection) || guardian.reads.records.contains(key)
+        }
+    }
+
+    /// Whether a key that begins so was written after a version up to which everything is applied.
+    private func hasChanged(_ prefix: [UInt8], since version: Version) throws -> Bool {
+        if tip.hasWrite(to: prefix, behind: appliedPosition) { return true }
+        guard version < engine.lastVersion else { return false }
+        let upper = ByteOrder.successor(ofPrefix: prefix)
+        let changes = try engine.makeChangeIterator(since: version, lower: prefix[...], upper: upper?[...])
+        try changes.seekToFirst()
+        return changes.isValid
+    }
+
+    /// Whether a transaction that commits now comes after all that it has seen, and before none that must not see it.
+    func keepsSerialOrder(_ transaction: OpenTransaction) throws -> Bool {
+        for guardian in transactions.guards where !guardian.isInherited {
+            guard guardian.reads.collections.isDisjoint(with: transaction.totals.keys),
+                !guardian.reads.records.contains(where: { transactions.locks[$0] === transaction })
+            else { return false }
+        }
+        let reads = transaction.reads
+        guard !reads.isEmpty, !options.defects.contains(.skipReadValidation) else { return true }
+        let staged = transactions.those { !$0.isOpen }
+        guard staged.allSatisfy({ !$0.isInherited || $0.collections.isDisjoint(with: transaction.collections) }) else {
+            return false
+        }
+        for collection in reads.collections {
+            guard totals.lastWrite(to: collection) ?? transactions.termBegan <= transaction.snapshot,
+                staged.allSatisfy({ $0.totals[collection] == nil })
+            else { return false }
+        }
+        return try reads.records.allSatisfy {
+            try transactions.locks[$0]?.isOpen != false && !hasChanged($0, since: transaction.snapshot)
+        }
+    }
+
+    /// Before a collection's descriptor changes: aborts its open transactions, which went by the old one.
+    ///
+    /// - Throws: ``Locked`` while one is staged. No more are then, or this might never end.
+    func endTransactions(in collection: CollectionID, _ context: EvaluationContext) throws {
+        let using = transactions.using(collection)
+        for transaction in using where transaction.isOpen { transactions.close(transaction.id) }
+        let staged = using.first { !$0.isOpen }
+        transactions.fences[collection] = staged.map { _ in context.monotonicMilliseconds + 1_000 }
+        if let staged { throw Locked(by: staged.id) }
+    }
+
+    /// Frees what a staged transaction has held, once the entry that has finished it is applied.
+    func release(_ id: SessionStamp) {
+        guard let transaction = transactions.all[id] else { return }
+        // Its writes have passed by the tip.
+        if transaction.isInherited || transaction.locks.count > RecentRecords.changedMax {
+            recent.forget(through: appliedPosition)
+        } else {
+            for key in transaction.locks where KeySpace.isRecord(key) { recent.note(key, at: openPosition) }
+        }
+        transactions.close(id)
+    }
+}

@@ -1,0 +1,107 @@
+import CairnStorage
+
+/// The transactions of which a leader holds something, and their locks.
+///
+/// A lock is the key of a record, or the beginning that all entries of one value in a unique index have.
+///
+/// - Invariant: a transaction is here for as long as applied state has it staged, so that its locks hold until its
+///   writes can be read.
+final class TransactionTable {
+    let staged: StagedTransactions
+    /// No change before this term is newer.
+    let termBegan: Version
+    private let engine: Engine
+    private(set) var all: [SessionStamp: OpenTransaction] = [:]
+    private(set) var locks: [[UInt8]: OpenTransaction] = [:]
+    /// Staged ones that keep others from more than ``locks`` says: from what a serializable one has read, and from all
+    /// collections of one whose locks were lost with a former leader.
+    var guards: [OpenTransaction] = []
+    /// Of the writes of all.
+    var byteCount = 0
+    /// Collections whose descriptor waits to be changed: until when nothing more is staged in them.
+    var fences: [CollectionID: UInt64] = [:]
+    /// Those that have ended since somebody last asked.
+    var ended: [SessionStamp] = []
+
+    /// By session, the highest number that may not be opened any more. A late request would else hold locks for a
+    /// minute, or go on without the writes of an aborted one.
+    private var closed: [SessionStamp: Int64] = [:]
+    private var closedBefore: [SessionStamp: Int64] = [:]
+    private static let closedMax = 50_000
+    private var lastWorkspace: UInt64
+
+    init(over engine: Engine, inheriting staged: StagedTransactions, seed: UInt64) {
+        self.engine = engine
+        self.staged = staged
+        termBegan = engine.lastVersion
+        lastWorkspace = seed
+        for (id, record) in staged.pending.sorted(by: { $0.key < $1.key }) {
+            let inherited = OpenTransaction(id, workspace: 0, snapshot: .zero, now: 0)
+            (inherited.record, inherited.collections) = (record, record.collections)
+            all[id] = inherited
+            guards.append(inherited)
+        }
+    }
+
+    /// In an order that is the same on every run.
+    func those(where isMeant: (OpenTransaction) -> Bool) -> [OpenTransaction] {
+        all.values.filter(isMeant).sorted { $0.id < $1.id }
+    }
+
+    func using(_ collection: CollectionID) -> [OpenTransaction] { those { $0.collections.contains(collection) } }
+
+    /// - Returns: nil when it has been aborted or committed here.
+    /// - Throws: when the snapshot is no longer kept.
+    func open(_ id: SessionStamp, at snapshot: Version, now: UInt64) throws -> OpenTransaction? {
+        guard id.transactionNumber > closed[id.session] ?? closedBefore[id.session] ?? -1 else { return nil }
+        try engine.retain(snapshot)
+        lastWorkspace = max(lastWorkspace &+ 1, 1)
+        let transaction = OpenTransaction(id, workspace: lastWorkspace, snapshot: snapshot, now: now)
+        all[id] = transaction
+        return transaction
+    }
+
+    func lock(_ key: [UInt8], for transaction: OpenTransaction) {
+        locks[key] = transaction
+        transaction.locks.append(key)
+    }
+
+    /// Ends a transaction here for good, whether there is anything of it or not.
+    func close(_ id: SessionStamp) {
+        if let transaction = all[id] { remove(transaction) }
+        if closed.count >= Self.closedMax { closedBefore = exchange(&closed, with: [:]) }
+        closed[id.session] = max(id.transactionNumber, closed[id.session] ?? closedBefore[id.session] ?? -1)
+    }
+
+    /// Lets go of all that it holds. It may be opened anew.
+    func remove(_ transaction: OpenTransaction) {
+        all[transaction.id] = nil
+        for key in transaction.locks { locks[key] = nil }
+        guards.removeAll { $0 === transaction }
+        byteCount -= transaction.byteCount
+        if !transaction.isInherited { engine.release(transaction.snapshot) }
+        ended.append(transaction.id)
+    }
+
+    func removeAll() { for transaction in all.values { remove(transaction) } }
+
+    /// Traps unless the invariant holds, and every lock has its one holder. O(locks).
+    func checkInvariants() {
+        precondition(staged.pending.keys.allSatisfy { all[$0]?.isOpen == false }, "a staged transaction has no locks")
+        precondition(locks.count == all.values.reduce(0) { $0 + $1.locks.count }, "locks are miscounted")
+        precondition(locks.values.allSatisfy { all[$0.id] === $0 }, "a lock has outlived its transaction")
+        precondition(byteCount == all.values.reduce(0) { $0 + $1.byteCount }, "\(byteCount) bytes are miscounted")
+    }
+}
+
+/// Thrown by what has to wait until a transaction has ended. The statement at hand has written nothing.
+struct Locked: Error {
+    let holder: SessionStamp
+
+    init(by holder: SessionStamp) { self.holder = holder }
+}
+
+/// Thrown by a transaction's write to what another has locked, or to what was changed after its snapshot.
+struct WriteConflict: Error {
+    let holder: SessionStamp?
+}

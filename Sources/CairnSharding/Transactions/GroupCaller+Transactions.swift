@@ -1,0 +1,86 @@
+import CairnQuery
+
+// Commands are written as if there were no transactions. What they ask of groups gets its snapshot here.
+extension GroupCaller {
+    typealias Answer = (result: GroupResult, node: NodeID)
+
+    func ask(_ questions: [Question], in transaction: RouterTransaction, _ context: CommandContext) async -> [Answer] {
+        var plain = context
+        plain.transaction = nil
+        // The catalog is read as it is now; `Router.catalogued` sees to it that this does no harm.
+        let places = questions.indices.filter {
+            questions[$0].request.operation.isStatement && questions[$0].group != .meta
+        }
+        guard !places.isEmpty else { return await askNoting(questions, plain) }
+        do throws(QueryError) {
+            guard transaction.isOpen else { throw transaction.refusal }
+            try await takeSnapshot(for: places.map { questions[$0] }, of: transaction, plain)
+        } catch {
+            note(error, in: transaction)
+            return questions.map { _ in (.failure(.error(error)), NodeID(rawValue: 0)) }
+        }
+        return await ask(questions, marking: places, as: transaction, plain)
+    }
+
+    /// - Parameter context: without the transaction.
+    func ask(
+        _ questions: [Question], marking places: [Int], as transaction: RouterTransaction, _ context: CommandContext
+    ) async -> [Answer] {
+        var questions = questions
+        for place in places {
+            let (group, isWrite) = (questions[place].group, questions[place].request.operation.isWrite)
+            questions[place].request.transaction = transaction.mark(for: group)
+            questions[place].request.readVersion = nil
+            if isWrite { transaction.state.hasWrites = true }
+            if isWrite || transaction.isSerializable, transaction.state.workspaces[group] == nil {
+                transaction.state.workspaces[group] = 0
+            }
+        }
+        let answers = await askNoting(questions, context)
+        for place in places {
+            let question = questions[place]
+            do throws(QueryError) {
+                guard let mark = try answers[place].result.reply().transaction else { continue }
+                // What its client writes later, through any router, is not to be in the snapshot.
+                if let snapshot = mark.snapshot { hear(snapshot) }
+                var state = transaction.state
+                state.snapshot = state.snapshot ?? mark.snapshot
+                if mark.workspace != 0 { state.workspaces[question.group] = mark.workspace }
+                if let used = question.descriptor {
+                    state.collections[Namespace(trusted: used.database, used.name)] = used.id
+                }
+                transaction.state = state
+            } catch { note(error, in: transaction) }
+        }
+        return answers
+    }
+
+    /// One group chooses the snapshot as it answers. Several have to agree on it first.
+    private func takeSnapshot(
+        for questions: [Question], of transaction: RouterTransaction, _ context: CommandContext
+    ) async throws(QueryError) {
+        let descriptor = questions[0].descriptor
+        let since = descriptor?.readableSince ?? .zero
+        if transaction.state.snapshot == nil {
+            hear(since)
+            guard questions.count > 1 else { return }
+            let promises = questions.map {
+                Question($0.group, GroupRequest(.promiseReadVersion, collection: $0.request.collection))
+            }
+            var highest = Version.zero
+            for reply in try await ask(promises, context).replies() {
+                highest = max(highest, try PromiseReply(reply.body).promised())
+            }
+            transaction.state.snapshot = highest
+        }
+        if let snapshot = transaction.state.snapshot, snapshot < since {
+            hear(since)
+            throw .snapshotUnavailable(descriptor?.namespace ?? "")
+        }
+    }
+
+    private func note(_ error: QueryError, in transaction: RouterTransaction) {
+        guard !error.isStale, QueryError.isTransient(error.code, isEnd: false) else { return }
+        transaction.state.transientFailure = transaction.state.transientFailure ?? error
+    }
+}

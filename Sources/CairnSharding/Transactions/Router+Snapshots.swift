@@ -1,0 +1,81 @@
+import CairnBSON
+import CairnQuery
+
+/// A command's `readConcern`, once the server has checked its types.
+struct ReadConcern {
+    let level: String?
+    let after: Timestamp?
+    let at: Timestamp?
+
+    init(_ command: Document) {
+        let fields = command["readConcern"]?.asDocument ?? Document()
+        level = fields["level"]?.stringValue
+        after = if case .timestamp(let time)? = fields["afterClusterTime"] { time } else { nil }
+        at = if case .timestamp(let time)? = fields["atClusterTime"] { time } else { nil }
+    }
+}
+
+// Times that clients name, and reads at one of them outside transactions.
+extension Router {
+    /// How long a transaction waits for a new cluster to find its level.
+    private static let levelPatienceNanoseconds: UInt64 = 5_000_000_000
+
+    /// The cluster's level, as the router's owner knows it.
+    public var level: Level {
+        get { caller.level }
+        set { caller.level = newValue }
+    }
+
+    /// The newest version that groups or clients have told this router of. What it writes from now on is newer.
+    public var time: Version { caller.time }
+
+    /// Takes in a client's `$clusterTime`, unless it is too far ahead to be true.
+    package func hear(_ time: Timestamp) { caller.hear(Version(time)) }
+
+    /// Sees to it that the snapshot of a command can be had, and is no older than its client wants.
+    ///
+    /// - Returns: the snapshot, if the client names it.
+    func prepareSnapshot(for concern: ReadConcern) async throws(QueryError) -> Version? {
+        let end = clock.nanoseconds + Self.levelPatienceNanoseconds
+        while level < .transactions {
+            guard clock.nanoseconds < end else {
+                throw QueryError(
+                    .commandNotSupported,
+                    "transactions and snapshot reads need cluster level \(Level.transactions), and this router knows of "
+                        + "level \(level): upgrade all nodes, and leave node.level out")
+            }
+            await sleep(nanoseconds: 20_000_000)
+        }
+        for time in [concern.after, concern.at].compactMap(\.self) where !caller.hear(Version(time)) {
+            throw QueryError(
+                .invalidOptions, "the readConcern names a time, \(time.seconds), that is far ahead of this node's clock"
+            )
+        }
+        return concern.at.map(Version.init)
+    }
+
+    /// `find`, `aggregate` or `distinct` with the read concern `snapshot`.
+    func runAtSnapshot(_ command: ClientCommand) async throws(QueryError) -> Document {
+        // Drivers say it again for a cursor, which has its snapshot.
+        if command.name == "getMore" || command.name == "killCursors" { return await carryOut(command, in: nil) }
+        guard ["find", "aggregate", "distinct"].contains(command.name), command.body["tailable"]?.isTruthy != true
+        else { throw QueryError(.invalidOptions, "read concern level snapshot is not supported for this command") }
+        let reading = RouterTransaction(readingAt: try await prepareSnapshot(for: ReadConcern(command.body)))
+        var reply = await carryOut(command, in: reading)
+        guard reply["ok"]?.isTruthy == true else { return reply }
+        let now = VersionClock.version(milliseconds: UInt64(clamping: clock.wallMilliseconds))
+        let snapshot = reading.state.snapshot ?? max(time, now)
+        reading.state.snapshot = snapshot
+        guard let cursor = reply["cursor"]?.asDocument else {
+            return reply.appending("atClusterTime", .timestamp(Timestamp(snapshot)))
+        }
+        reply.set("cursor", .document(cursor.appending("atClusterTime", .timestamp(Timestamp(snapshot)))))
+        return reply
+    }
+
+    /// The version from which a collection that gets a name now holds what the name stands for.
+    var renamingVersion: Version {
+        guard level >= .transactions else { return .zero }
+        return max(time, VersionClock.version(milliseconds: UInt64(clamping: clock.wallMilliseconds)))
+    }
+}

@@ -1,0 +1,118 @@
+import CairnBSON
+import CairnQuery
+import CairnSecurity
+import Synchronization
+
+/// What a router knows of one transaction, or of a snapshot read outside one.
+///
+/// It is used on its router's loop only. The lock is there because it travels in a ``CommandContext``.
+final class RouterTransaction: Sendable {
+    enum Phase {
+        case open
+        /// Groups may have been asked to commit, so only they can say what becomes of it.
+        case committing
+        case committed
+        case aborted(reason: String)
+    }
+
+    struct State {
+        var phase = Phase.open
+        var snapshot: Version?
+        /// The groups that may hold something of it, with their numbers for that; 0 until one has answered.
+        var workspaces: [GroupID: UInt64] = [:]
+        var hasWrites = false
+        /// The collections that groups have answered it about.
+        var collections: [Namespace: CollectionID] = [:]
+        /// Those that it has made. The catalog gets them with the commit.
+        var created: [CollectionDescriptor] = []
+        var cursors: [Int64] = []
+        /// Whether a command of it is being carried out.
+        var isBusy = false
+        /// The first error of the command at hand after which the whole may be tried again.
+        var transientFailure: QueryError?
+    }
+
+    let id: SessionStamp
+    let isSerializable: Bool
+    /// By the monotonic clock.
+    let began: UInt64
+    /// The session as its client calls it, and whose it is.
+    let session: Binary?
+    let account: Account?
+    private let guarded = Mutex(State())
+
+    init(_ id: SessionStamp, isSerializable: Bool, began: UInt64, session: Binary?, account: Account?) {
+        self.id = id
+        self.isSerializable = isSerializable
+        self.began = began
+        self.session = session
+        self.account = account
+    }
+
+    /// A read at one version; nil for one that the first groups choose.
+    convenience init(readingAt snapshot: Version?) {
+        self.init(TransactionMark.reading, isSerializable: false, began: 0, session: nil, account: nil)
+        state.snapshot = snapshot
+    }
+
+    var state: State {
+        get { guarded.withLock { $0 } }
+        set { guarded.withLock { $0 = newValue } }
+    }
+
+    /// Whether it is a client's transaction, and no snapshot read.
+    var isClients: Bool { id != TransactionMark.reading }
+    var isOpen: Bool { if case .open = state.phase { true } else { false } }
+    var participants: [GroupID] { state.workspaces.keys.sorted() }
+
+    func created(_ namespace: Namespace) -> CollectionDescriptor? {
+        state.created.first { Namespace(trusted: $0.database, $0.name) == namespace }
+    }
+
+    func mark(for group: GroupID) -> TransactionMark {
+        let state = state
+        return TransactionMark(
+            id, snapshot: state.snapshot, workspace: state.workspaces[group] ?? 0,
+            isSerializable: isSerializable && group != .meta)
+    }
+
+    /// What a command is told that comes when it is not open any more.
+    var refusal: QueryError {
+        let name = "Transaction with { txnNumber: \(id.transactionNumber) }"
+        return switch state.phase {
+        case .aborted(let reason): QueryError(.noSuchTransaction, "\(name) has been aborted: \(reason)")
+        case .committed: QueryError(.transactionCommitted, "\(name) has been committed.")
+        case .open, .committing: QueryError(.conflictingOperationInProgress, "\(name) is being committed.")
+        }
+    }
+}
+
+/// How many transactions have begun and ended at a router.
+package struct TransactionCounts: Sendable {
+    package var started = 0
+    package var committed = 0
+    package var aborted = 0
+
+    package init() {}
+}
+
+extension QueryError {
+    /// Whether the transaction that has met it has left nothing, and may succeed when it is run again.
+    ///
+    /// - Parameter isEnd: for `commitTransaction` and `abortTransaction`, whose lost answers prove nothing.
+    package static func isTransient(_ code: ErrorCode, isEnd: Bool) -> Bool {
+        switch code.rawValue {
+        // Conflicts, lost transactions, snapshots that cannot be had, and stale maps.
+        case 24, 63, 112, 150, 239, 246, 249, 251, 267, 272, 343, 13_388: true
+        // The codes of retryable writes.
+        case 6, 7, 89, 91, 189, 262, 9001, 10_107, 11_600, 11_602, 13_435, 13_436: !isEnd
+        default: false
+        }
+    }
+
+    static func snapshotUnavailable(_ namespace: String) -> QueryError {
+        QueryError(
+            .snapshotUnavailable,
+            "\(namespace) was dropped, renamed or replaced after the snapshot was taken; try again with a newer one")
+    }
+}
