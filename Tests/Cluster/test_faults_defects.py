@@ -121,6 +121,9 @@ DEFECTS = [
     ("leaveOldIndexEntries", "sigkill", "indexed", "0.1", "documents and index entries agree", {}),
     ("repeatRetriedWrite", "sigkill", "retry", "0.1", "retried writes happen once", {}),
     ("omitTableFromSnapshot", "sigkill", "set", "0.15", "no replica is damaged", SHORT_LOG),
+    ("overlookConflicts", "pause", "bank", "0.1", "transfers keep the sum", {}),
+    ("readPastStaged", "pause", "txn", "0.1", "transactions are isolated by snapshots", {}),
+    ("skipReadValidation", "pause", "serial", "0.1", "transactions are serializable", {}),
 ]
 needs_deliberate_bugs = pytest.mark.skipif(
     not os.environ.get("CAIRN_SWIFT_TEST"), reason="scripts/test builds an executable that has deliberate bugs")

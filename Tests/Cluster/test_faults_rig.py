@@ -210,8 +210,8 @@ def test_a_seed_draws_the_same_schedule_again_and_all_draws_each_fault_once():
     assert schedule.draw(possible, 7, 120) == schedule.draw(possible, 7, 120)
     assert schedule.draw(possible, 7, 120) != schedule.draw(possible, 8, 120)
     once = schedule.draw(possible, 7, 1, each_once=True)
-    assert [episode.fault for episode in once] == list(fault.REGISTRY)
-    assert [episode.seconds for episode in once] == [kind.seconds[0] for kind in possible]
+    assert [episode.fault for episode in once] == sorted(fault.REGISTRY, key=lambda name: name == "clock-jumps")
+    assert all(episode.seconds == fault.REGISTRY[episode.fault].seconds[0] for episode in once)
     episodes = schedule.draw(possible[:3], 7, 60)
     assert all(later.begins >= earlier.begins + earlier.seconds for earlier, later in zip(episodes, episodes[1:]))
 

@@ -49,6 +49,11 @@ extension Simulation {
             guard let leader = replicas.filter(\.status.role.isLeader).max(by: { $0.status.term < $1.status.term }),
                 leader.status.appliedIndex == leader.status.lastLogIndex
             else { return false }
+            // A change of members waits for a newcomer that will never start again.
+            let newcomers = Set(description.voters).subtracting(leader.status.voters)
+            if newcomers.contains(where: { machine($0).isBeyondRepair }) {
+                return replicas.allSatisfy { $0.status.appliedIndex == leader.status.lastLogIndex }
+            }
             guard Set(leader.status.voters) == Set(description.voters) else { return false }
             let missing = description.voters.filter { voter in !replicas.contains { $0.node == voter } }
             guard missing.allSatisfy({ machine($0).isRotten }) else { return false }

@@ -11,12 +11,24 @@ extension Simulation {
     private static let answerLimit: UInt64 = 10_000_000_000
 
     func verify() {
-        checkContents()
+        if plan.transactions { checkTransactions() }
+        if violation == nil { checkContents() }
         if violation == nil { readEverything() }
         if violation == nil { checkLedger() }
         if violation == nil { checkTallies() }
         if violation == nil { checkIndexes() }
         if violation == nil { checkHistories() }
+    }
+
+    /// Their histories are sound, and nothing of them is left: no lock, and no record.
+    private func checkTransactions() {
+        let areGone = pump(limit: Self.answerLimit) {
+            machines.compactMap(\.process).flatMap(\.groups.values).allSatisfy {
+                $0.transactions.isEmpty && $0.errands.isEmpty
+            }
+        }
+        guard areGone else { return fail("liveness: transactions are left\n\(description)") }
+        workload.transactions?.check(asking: ask)
     }
 
     /// Replicas that applied the same hold the same, byte for byte.

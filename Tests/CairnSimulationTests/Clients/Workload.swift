@@ -24,6 +24,7 @@ final class Workload {
     private var clients: [SimulatedClient] = []
     /// In some runs there is one more.
     private(set) var large: LargeRequests?
+    private(set) var transactions: TransactionClients?
 
     var registerHistory = History<Int, RegisterModel>()
     var counterHistory = History<Int, CounterModel>()
@@ -38,6 +39,7 @@ final class Workload {
         self.random = random
         clients = (1...count).map { SimulatedClient(number: $0, workload: self) }
         if simulation.sendsLargeRequests { large = LargeRequests(workload: self, seed: simulation.seed) }
+        if simulation.plan.transactions { transactions = TransactionClients(workload: self, seed: simulation.seed) }
     }
 
     /// A number that nobody has had.
@@ -53,7 +55,9 @@ final class Workload {
 
     // MARK: Phases
 
-    func makeCollections() { make(Self.collections[...]) }
+    private var collections: [String] { Self.collections + (transactions == nil ? [] : TransactionClients.collections) }
+
+    func makeCollections() { make(collections[...]) }
 
     private func make(_ left: ArraySlice<String>) {
         guard let name = left.first else { return makeIndex() }
@@ -81,8 +85,9 @@ final class Workload {
         isWorking = true
         for client in clients { client.pauseAndGoOn() }
         large?.pauseAndGoOn()
+        transactions?.begin()
         guard simulation.plan.spreads else { return }
-        for name in Self.collections {
+        for name in collections {
             simulation.schedule(after: random.next() % simulation.plan.faultNanoseconds) { [unowned self] in
                 spread(name)
             }
@@ -119,7 +124,9 @@ final class Workload {
     func end() { isWorking = false }
 
     /// Whether no client waits for an answer.
-    var isQuiet: Bool { clients.allSatisfy { !$0.isBusy } && large?.isBusy != true }
+    var isQuiet: Bool {
+        clients.allSatisfy { !$0.isBusy } && large?.isBusy != true && transactions?.busyCount ?? 0 == 0
+    }
 
     func processEnded(on node: NodeID) {
         for client in clients { client.processEnded(on: node) }

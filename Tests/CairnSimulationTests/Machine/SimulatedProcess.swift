@@ -81,6 +81,7 @@ final class SimulatedProcess {
         router = Router(
             layout: layout, gateway: gateway, clock: clock, options: simulation.routerOptions, random: { random.next() }
         )
+        if simulation.plan.transactions { router.level = .transactions }
         jointReader = JointReader(
             leaders: router, replicas: self, clock: clock, readers: simulation.plan.defersReads ? readers : nil)
         try hostGroups()
@@ -141,6 +142,7 @@ final class SimulatedProcess {
             router.tick()
             followLevel()
             for group in groupsInOrder { group.tick() }
+            runErrands()
             keepReplicas()
             watchLayout()
             if groups[.meta]?.role.isLeader == true {
@@ -148,6 +150,14 @@ final class SimulatedProcess {
                 simulation.executor.start { await router.resumeCatalogWork() }
             }
             scheduleSecond()
+        }
+    }
+
+    /// As `NodeLoop.runErrandsOfTransactions`.
+    private func runErrands() {
+        for replica in groupsInOrder {
+            let (router, group, errands) = (router!, replica.group, replica.errands)
+            if !errands.isEmpty { simulation.executor.start { await router.run(errands, for: group) } }
         }
     }
 
@@ -204,6 +214,7 @@ final class SimulatedProcess {
                     )
                 }
                 group.attach(host)
+                if simulation.plan.transactions { group.clusterLevel = .transactions }
                 groups[description.id] = group
                 groupsInOrder.append(group)
             }
@@ -215,7 +226,7 @@ final class SimulatedProcess {
     private func openGroup(_ group: GroupID) throws -> DataGroup {
         var options = simulation.databaseOptions
         options.cursorSeed = machine.random.next()
-        options.newestLevel = machine.newestLevel
+        options.newestLevel = simulation.plan.transactions ? .transactions : machine.newestLevel
         let (disk, background, engineOptions) = (machine.disk, background, simulation.engineOptions)
         return try DataGroup(
             group: group, node: node, directory: folders.path(of: group), fileSystem: disk, clock: clock,
@@ -236,6 +247,7 @@ final class SimulatedProcess {
         }
         guard let levels else { return }
         for group in groupsInOrder { group.clusterLevel = levels.level }
+        router.level = levels.level
         let bytes = machine.newestLevel == .first ? [] : levels.offer.encoded
         for peer in simulation.machines where peer !== machine && !simulation.network.isCut(from: node, to: peer.id) {
             simulation.schedule(after: machine.random.next() % 20_000_000) { [weak process = peer.process, node] in

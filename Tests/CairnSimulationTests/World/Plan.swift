@@ -42,6 +42,8 @@ struct Plan {
     var spreads = false
     /// Whether nodes begin at the first level, and are upgraded one by one while the faults last. Not drawn.
     var upgrades = false
+    /// Whether there are clients of transactions too. Not drawn.
+    var transactions = false
 
     init() {}
 

@@ -98,11 +98,15 @@ final class Simulation {
         if plan.spreads { routerOptions.spreadAtBytes = .max }
         databaseOptions.documentsReadAtOnce = 8
         if sendsLargeRequests { databaseOptions.changeCostAtOnce = 60 }
+        routerOptions.transactionNanoseconds = 600_000_000
+        databaseOptions.routerSilenceMillisecondsMax = 600
+        if seed % 3 == 0 { databaseOptions.transactionPartWrites = 2 }
         engineOptions.memtableBytesMax = 32 << 10
         engineOptions.blockBytes = 1 << 10
         engineOptions.wal = plan.tabletsHaveWAL ? .enabled : .disabled
         hostOptions.raft.defects = defects
         hostOptions.defects = defects
+        routerOptions.defects = defects
         logOptions.defects = defects
         databaseOptions.defects = defects
         groupOptions.defects = defects

@@ -26,6 +26,8 @@ class Fault:
     needs_root = False
     # How long it is in force, in seconds: a range to draw from.
     seconds = (3.0, 8.0)
+    # In a run of all kinds.
+    comes_last = False
 
     def __init__(self, cluster, random):
         self.cluster, self.random = cluster, random

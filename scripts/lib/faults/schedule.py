@@ -23,6 +23,8 @@ def draw(kinds, seed, seconds, each_once=False):
     With `each_once` every kind has its turn, in order, again and again until the time is over, and once in any case.
     """
     source = random.Random(seed)
+    if each_once:
+        kinds = sorted(kinds, key=lambda kind: kind.comes_last)
     episodes, moment = [], WARM_UP_SECONDS
     least = len(kinds) if each_once else 1
     while len(episodes) < least or moment < seconds:

@@ -7,6 +7,7 @@ import time
 
 from pymongo import MongoClient
 from pymongo.errors import BulkWriteError, OperationFailure, PyMongoError, ServerSelectionTimeoutError
+from pymongo.read_concern import ReadConcern
 
 from faults import closing
 from faults.history import FAILED, OK, UNKNOWN, Operation, now
@@ -14,10 +15,15 @@ from faults.history import FAILED, OK, UNKNOWN, Operation, now
 REGISTRY = {}
 DATABASE = "faults"
 DUPLICATE_KEY = 11000
+WRITE_CONFLICT = 112
 OUT_OF_DISK_SPACE = 14031
 # Between two operations of a client, so that the clients leave the processors to the nodes.
 PAUSE_SECONDS = 0.004
 TIMEOUTS = {"serverSelectionTimeoutMS": 4000, "connectTimeoutMS": 2000, "socketTimeoutMS": 10000}
+
+
+class Aborted(Exception):
+    """A transaction has left nothing. The text begins with the error's code."""
 
 
 def registered(kind):
@@ -76,6 +82,8 @@ class Client:
         except ServerSelectionTimeoutError as failure:
             # Never sent: a try that was sent and failed is what the driver would have told of.
             outcome, error = FAILED, type(failure).__name__
+        except Aborted as failure:
+            outcome, error = FAILED, str(failure)
         except BulkWriteError as failure:
             outcome, error = UNKNOWN, "BulkWriteError"
         except OperationFailure as failure:
@@ -87,13 +95,31 @@ class Client:
             outcome, error = UNKNOWN, f"{type(failure).__name__} {str(failure)[:120]}"
         operation = Operation(self.name, name, key, argument, result, outcome, began, now(), error)
         self.recorder.write(operation)
-        if outcome != OK and not error.startswith(f"{DUPLICATE_KEY} "):
+        if outcome != OK and not error.startswith((f"{DUPLICATE_KEY} ", f"{WRITE_CONFLICT} ")):
             self.failures += 1
             if self.is_direct or self.failures % 20 == 0:
                 self.place += 1
                 self.connect()
             time.sleep(0.05)
         return operation
+
+    def transact(self, body, level="snapshot"):
+        """One try of a transaction; `body` gets the session. The driver repeats a commit that has no answer."""
+        with self.driver.start_session() as session:
+            session.start_transaction(read_concern=ReadConcern(level))
+            try:
+                body(session)
+            except PyMongoError as failure:
+                raise Aborted(f"{getattr(failure, 'code', None)} {str(failure)[:120]}") from failure
+            try:
+                session.commit_transaction()
+            except OperationFailure as failure:
+                if failure.has_error_label("TransientTransactionError"):
+                    raise Aborted(f"{failure.code} {str(failure)[:120]}") from failure
+                raise
+            except ServerSelectionTimeoutError as failure:
+                # It may be the repetition that has found no node.
+                raise PyMongoError(str(failure)) from failure
 
     def close(self):
         self.driver.close()

@@ -15,6 +15,8 @@ class ClockJumps(Fault):
     name = "clock-jumps"
     about = "one node's wall clock jumps, by a second or by an hour, forwards and back"
     seconds = (8.0, 15.0)
+    # Versions that have run ahead stay there, and few transactions over several groups are left to check.
+    comes_last = True
 
     @classmethod
     def missing(cls, nodes):

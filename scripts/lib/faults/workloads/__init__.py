@@ -1,4 +1,5 @@
 """All workloads; importing this enters them in `workload.REGISTRY`."""
 
 from faults.workloads import (  # noqa: F401
-    bulks, counters, cursors, indexed, large_requests, lists, queues, registers, retries, sets, swift_client, uniques)
+    banks, bulks, counters, cursors, indexed, large_requests, lists, queues, registers, retries, sets, swift_client,
+    transactions, uniques)
