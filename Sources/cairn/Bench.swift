@@ -14,15 +14,21 @@ struct Bench: AsyncParsableCommand {
 
             The workload "command" sends the command that --command gives, in extended JSON, to --database, and leaves \
             alone what is there; {"$random": N} in it stands for another whole number below N each time.
+
+            Four workloads are transactions, with as many under way as --connections says. "tpcb" is the default \
+            transaction of pgbench on --documents accounts. "threeWrites" replaces three documents. "commitOneGroup" \
+            and "commitTwoGroups" time the commit of four updates. Their databases begin with bench_transactions.
             """)
 
     enum Workload: String, CaseIterable, ExpressibleByArgument {
         case insert, insertMany, read, update, command
+        case tpcb, threeWrites, commitOneGroup, commitTwoGroups
     }
 
     @Argument(
         help: ArgumentHelp(
-            "Workloads: insert, insertMany, read, update (default: all of these), command.", valueName: "workload"))
+            "Workloads: insert, insertMany, read, update (default: all of these), command, and the transactions above.",
+            valueName: "workload"))
     var workloads: [Workload] = [.insert, .insertMany, .read, .update]
 
     @Option(help: ArgumentHelp("What the workload command sends.", valueName: "json"))
@@ -121,20 +127,31 @@ struct Bench: AsyncParsableCommand {
             numbers: Set(1...8))
         var rows: [String] = []
         do {
-            let usesStones = workloads.contains { $0 != .command }
+            let usesStones = workloads.contains { [.insert, .insertMany, .read, .update].contains($0) }
+            let transactions = BenchTransactions(client: target.control, accounts: documents)
+            var usesTransactions = false
             if usesStones { try await target.prepare(documents: documents, keepsCollection: keep) }
             if bare { target = try await target.bare(connections: counts.max() ?? 1) }
             for workload in workloads {
                 let load = try load(of: workload)
                 for count in counts {
-                    let result = try await target.measure(
-                        load, connections: count, perConnection: perConnection, duration: .seconds(seconds))
+                    let result: BenchResult
+                    switch load {
+                    case .single(let load):
+                        result = try await target.measure(
+                            load, connections: count, perConnection: perConnection, duration: .seconds(seconds))
+                    case .transaction(let load):
+                        usesTransactions = true
+                        result = try await transactions.measure(
+                            load, callers: count * perConnection, duration: .seconds(seconds))
+                    }
                     let label = perConnection == 1 ? "\(count)" : "\(count)x\(perConnection)"
                     table.add(result.cells(workload: workload.rawValue, connections: label))
                     rows.append(result.json(workload: workload.rawValue, connections: label))
                     print("\r\(workload.rawValue) with \(label): \(Int(result.documentsPerSecond)) documents/s        ")
                 }
             }
+            if usesTransactions, !keep { try await transactions.dropAll() }
             try await target.finish(keepsCollection: keep || !usesStones)
         } catch {
             print("cairn bench: \(error)")
@@ -146,13 +163,22 @@ struct Bench: AsyncParsableCommand {
         }
     }
 
-    private func load(of workload: Workload) throws -> BenchLoad {
+    private enum Load {
+        case single(BenchLoad)
+        case transaction(BenchTransactions.Load)
+    }
+
+    private func load(of workload: Workload) throws -> Load {
         switch workload {
-        case .insert: .insert
-        case .insertMany: .insertMany(batch: batch)
-        case .read: .read(documents: documents)
-        case .update: .update(documents: documents)
-        case .command: .command(try BenchCommand(database: database, text: command ?? ""))
+        case .insert: .single(.insert)
+        case .insertMany: .single(.insertMany(batch: batch))
+        case .read: .single(.read(documents: documents))
+        case .update: .single(.update(documents: documents))
+        case .command: .single(.command(try BenchCommand(database: database, text: command ?? "")))
+        case .tpcb: .transaction(.tpcb)
+        case .threeWrites: .transaction(.threeWrites)
+        case .commitOneGroup: .transaction(.commit(groups: 1))
+        case .commitTwoGroups: .transaction(.commit(groups: 2))
         }
     }
 }

@@ -198,7 +198,11 @@ class Etcd:
         key = b"stones/0001"
         put = b"\x0a" + bytes([len(key)]) + key + b"\x12\x80\x08" + bytes(random.randrange(33, 127) for _ in range(VALUE_BYTES))
         get = b"\x0a" + bytes([len(key)]) + key
-        for name, message in (("insert", put), ("read", get)):
+        # A TxnRequest that succeeds with three puts. Their keys have to differ.
+        length = bytes([len(put) & 127 | 128, len(put) >> 7])
+        operations = [b"\x12" + length + put.replace(key, key[:-1] + bytes([last])) for last in b"abc"]
+        txn = b"".join(b"\x12" + bytes([len(one) & 127 | 128, len(one) >> 7]) + one for one in operations)
+        for name, message in (("insert", put), ("read", get), ("txn", txn)):
             (self.folder / name).write_bytes(b"\0" + len(message).to_bytes(4, "big") + message)
 
     def revision(self):
@@ -221,7 +225,7 @@ class Etcd:
         connections = connections or clients
         times = self.folder / "times"
         times.unlink(missing_ok=True)
-        method, body = ("Range", "read") if workload == "read" else ("Put", "insert")
+        method, body = {"read": ("Range", "read"), "txn": ("Txn", "txn")}.get(workload, ("Put", "insert"))
         before = self.revision()
         done = subprocess.run(
             ["h2load", "-c", str(connections), "-m", str(clients // connections), "-D", str(seconds), "-d", str(self.folder / body),
@@ -232,7 +236,7 @@ class Etcd:
         # A line for each request: when it began, the status, and the microseconds that it took.
         took = sorted(int(line.split("\t")[2]) / 1000 for line in times.read_text().splitlines())
         # A put that etcd refuses is a reply to h2load like any other.
-        if method == "Put" and self.revision() - before < 0.95 * rate * seconds:
+        if method != "Range" and self.revision() - before < 0.95 * rate * seconds:
             raise RuntimeError(f"etcd took {self.revision() - before} puts of {rate * seconds:.0f}")
         return Measurement(rate, len(took), took[len(took) // 2], took[len(took) * 99 // 100])
 

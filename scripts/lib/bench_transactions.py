@@ -1,0 +1,204 @@
+"""Transactions beside PostgreSQL's and etcd's, in alternation, and commits beside a single update (see scripts/bench)."""
+
+import argparse
+import contextlib
+import json
+import os
+import pathlib
+import re
+import signal
+import statistics
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable
+from typing import Any
+
+from peers import Cairn, Etcd, PostgreSQL
+from report import geomean, machine, print_json, print_table
+
+ACCOUNTS_OF_BRANCH = 100_000
+# Clients, and the ratio to PostgreSQL that is the goal.
+TPCB = {1: 0.9, 16: 1.0, 64: 1.2}
+Measure = Callable[[], float]
+
+
+class Loads:
+    def __init__(
+        self, cairn: Cairn, postgres: PostgreSQL, etcd: Etcd, scale: int, seconds: int
+    ) -> None:
+        self.cairn, self.postgres, self.etcd = cairn, postgres, etcd
+        self.scale, self.seconds = scale, seconds
+        self.pgbench("-i", "-s", scale)
+        postgres.sql(
+            "alter role cairn set default_transaction_isolation = 'repeatable read'"
+        )
+
+    def ours(self, workload: str, clients: int, figure: str = "ours") -> Measure:
+        words = [
+            self.cairn.binary,
+            "bench",
+            workload,
+            "--address",
+            f"127.0.0.1:{self.cairn.port}",
+            "--json",
+            "--keep",
+        ]
+        words += [
+            "--connections",
+            str(clients),
+            "--seconds",
+            str(self.seconds),
+            "--one-group",
+        ]
+        if workload == "tpcb":
+            words += ["--documents", str(self.scale * ACCOUNTS_OF_BRANCH)]
+
+        def measure() -> float:
+            (row,) = json.loads(
+                subprocess.check_output(words, text=True).splitlines()[-1]
+            )["rows"]
+            if row["errors"]:
+                sys.exit(f"{row['errors']} errors in {workload}")
+            return float(row[figure])
+
+        return measure
+
+    def pgbench(self, *words: object) -> str:
+        place = ["-h", "127.0.0.1", "-p", self.postgres.port, "-U", "cairn"]
+        return str(self.postgres.run("pgbench", *place, *words, "postgres"))
+
+    def of_postgres(self, clients: int) -> Measure:
+        """It tries again after a conflict, as Cairn's client does."""
+        words = [
+            "-n",
+            "-M",
+            "prepared",
+            "--max-tries",
+            0,
+            "-c",
+            clients,
+            "-j",
+            min(clients, 2),
+            "-T",
+            self.seconds,
+        ]
+        return lambda: float(re.findall(r"tps = ([\d.]+)", self.pgbench(*words))[0])
+
+    def of_etcd(self, clients: int) -> Measure:
+        return lambda: float(self.etcd.measure("txn", clients, self.seconds).rate)
+
+
+def compared(
+    name: str, unit: str, goal: float, pair: tuple[Measure, Measure], rounds: int
+) -> dict[str, Any]:
+    """For times the ratio and its goal are the peer's over ours, so that more is better in all rows."""
+    print(f"{name} ...", file=sys.stderr)
+    figures: tuple[list[float], list[float]] = ([], [])
+    for number in range(rounds):
+        # Whoever comes second finds what the first has left to the disk.
+        for side in (number % 2, 1 - number % 2):
+            figures[side].append(pair[side]())
+    ratios = [
+        theirs / ours if unit == "ms" else ours / theirs
+        for ours, theirs in zip(*figures)
+    ]
+    numbers = {
+        "ours": statistics.median(figures[0]),
+        "peer": statistics.median(figures[1]),
+        "ratio": statistics.median(ratios),
+        "lowest": min(ratios),
+        "highest": max(ratios),
+        "goal": goal,
+    }
+    return {
+        "row": name,
+        "unit": unit,
+        **{key: round(value, 2) for key, value in numbers.items()},
+    }
+
+
+def measure(loads: Loads, rounds: int) -> list[dict[str, Any]]:
+    ours = loads.ours
+    rows = [
+        (
+            f"TPC-B, {clients} at a time, beside PostgreSQL",
+            "1/s",
+            goal,
+            (ours("tpcb", clients), loads.of_postgres(clients)),
+        )
+        for clients, goal in TPCB.items()
+    ]
+    rows += [
+        (
+            f"three writes, {clients} at a time, beside etcd",
+            "1/s",
+            1.5,
+            (ours("threeWrites", clients), loads.of_etcd(clients)),
+        )
+        for clients in (1, 64)
+    ]
+    update, one, two = (
+        ours(workload, 1, "p50")
+        for workload in ("update", "commitOneGroup", "commitTwoGroups")
+    )
+    rows += [
+        ("commit of four writes, beside one update", "ms", 1 / 1.2, (one, update)),
+        ("commit in two groups, beside one group", "ms", 1 / 1.6, (two, one)),
+    ]
+    return [compared(*row, rounds) for row in rows]
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="scripts/bench transactions")
+    parser.add_argument("root", type=pathlib.Path, help=argparse.SUPPRESS)
+    parser.add_argument("--quick", action="store_true", help="three rounds of 2 s")
+    parser.add_argument("--rounds", type=int, help="of each row (default 5)")
+    given = parser.parse_args()
+    rounds, seconds, scale = (
+        given.rounds or (3 if given.quick else 5),
+        2 if given.quick else 5,
+        20,
+    )
+    # SIGTERM ends the servers like an error does.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    parent = pathlib.Path(
+        os.environ.get("CAIRN_BENCH_DIR", given.root / ".cairn-bench")
+    )
+    parent.mkdir(parents=True, exist_ok=True)
+    with contextlib.ExitStack() as stack:
+        folder = pathlib.Path(
+            stack.enter_context(tempfile.TemporaryDirectory(dir=parent))
+        )
+        # PostgreSQL has a user of its own.
+        folder.chmod(0o755)
+        systems = (
+            Cairn(given.root, folder),
+            PostgreSQL(given.root, folder),
+            Etcd(given.root, folder),
+        )
+        for system in systems:
+            stack.callback(system.stop)
+            system.start()
+        rows = measure(Loads(*systems, scale, seconds), rounds)
+    with contextlib.suppress(OSError):
+        parent.rmdir()
+    print(
+        f"\n{machine()}; three nodes each; scale {scale}; medians of {rounds} rounds of {seconds} s\n"
+    )
+    columns = ("row", "unit", "ours", "peer", "ratio", "lowest", "highest", "goal")
+
+    def cell(value: str | float) -> str:
+        return (
+            value if isinstance(value, str) else f"{value:,.{0 if value > 100 else 2}f}"
+        )
+
+    print_table(
+        [columns, *(tuple(cell(row[column]) for column in columns) for row in rows)],
+        words=2,
+    )
+    print_json("transactions", rows, geomean(row["ratio"] for row in rows))
+
+
+if __name__ == "__main__":
+    main()
