@@ -178,6 +178,49 @@ struct CollectionCopyTests {
         #expect(cluster.placement() == (1, false))
     }
 
+    private nonisolated static let changesOfTheCatalog: [Document] = [
+        ["createIndexes": "users", "indexes": [["key": ["n": 1], "name": "n_1"]]],
+        ["dropIndexes": "users", "index": "*"],
+        ["collMod": "users", "validator": ["mail": ["$exists": true]]],
+        ["renameCollection": "test.users", "to": "test.people"],
+        ["renameCollection": "test.others", "to": "test.users", "dropTarget": true],
+        ["aggregate": "others", "pipeline": [["$out": "users"]], "cursor": [:]],
+    ]
+
+    /// The copy takes several times a command's time. The change comes with its first steps, or in the middle of it.
+    @Test(arguments: changesOfTheCatalog, [5, 15, 1_000] as [UInt64])
+    func F12_aChangeOfTheCollectionWaitsAsLongAsItsCopyTakes(change: Document, milliseconds: UInt64) async throws {
+        let cluster = try await TestCluster.withUsers(100, for: .sharded)
+        _ = try await cluster.insert("others", [["_id": 1]])
+        cluster.delays = { request, _ in request.operation == .changes ? 9_000_000_000 : 10_000_000 }
+        let name = try #require(change.first).name.string
+        let command = ClientCommand(name: name, database: name == "renameCollection" ? "admin" : "test", body: change)
+        var reply = Document()
+        let copied = try await cluster.runTogether([CopyCause.sharded.command!]) {
+            await withCheckedContinuation {
+                cluster.clock.schedule(afterNanoseconds: milliseconds * 1_000_000, $0.resume)
+            }
+            reply = await cluster.routers[1].run(command)
+        }
+        #expect(reply["ok"] == 1, "\(reply)")
+        // A rename that comes first leaves nothing to copy.
+        #expect(copied[0]["ok"] == 1 || (name == "renameCollection" && milliseconds < 1_000), "\(copied[0])")
+    }
+
+    @Test func aChangeWaitsForACopyNoLongerThanItsClientAllows() async throws {
+        let cluster = try await TestCluster.withUsers(100, for: .sharded)
+        cluster.delays = { request, _ in request.operation == .changes ? 9_000_000_000 : nil }
+        var (reply, waited) = (Document(), UInt64.max)
+        _ = try await cluster.runTogether([CopyCause.sharded.command!]) {
+            await withCheckedContinuation { cluster.clock.schedule(afterNanoseconds: 1_000_000_000, $0.resume) }
+            let began = cluster.clock.nanoseconds
+            let change: Document = ["collMod": "users", "validationLevel": "off", "maxTimeMS": 2_000]
+            reply = await cluster.routers[1].run(ClientCommand(test: change))
+            waited = cluster.clock.nanoseconds - began
+        }
+        #expect(reply["code"] == 50 && waited < 3_000_000_000, "\(reply) after \(waited) ns")
+    }
+
     @Test func severalRoutersThatWantTheSameIndexMakeOneCopy() async throws {
         let cluster = try await TestCluster.withUsers(3_000)
         let other: Document = ["createIndexes": "users", "indexes": [["key": ["n": 1], "name": "n_1"]]]

@@ -64,19 +64,20 @@ extension Router {
     /// The slots over all data groups.
     var spreadChunks: [Chunk] { ShardMap.spread(over: layout.dataGroups) }
 
-    /// Changes a collection's descriptor and tells its groups.
+    /// Changes a collection's descriptor, once nobody copies it, and tells its groups.
     ///
     /// - Parameter change: makes the new descriptor out of the newest; nil when there is nothing to change. It may be
     ///   called several times.
     /// - Returns: the descriptor as it is now, and whether it was changed.
     func changeCollection(
-        _ namespace: Namespace, _ context: CommandContext,
+        _ namespace: Namespace, for command: CommandContext,
         _ change: (CollectionDescriptor) throws(QueryError) -> CollectionDescriptor?
     ) async throws(QueryError) -> (descriptor: CollectionDescriptor, changed: Bool) {
-        try await repeatingWhileStale(context) { (_) async throws(QueryError) in
-            guard let current = try await changeable(namespace, context) else {
+        try await repeatingWhileStale(command.unhurried) { (_) async throws(QueryError) in
+            guard let current = try await changeable(namespace, for: command) else {
                 throw QueryError(.namespaceNotFound, "ns does not exist: \(namespace)")
             }
+            let context = step(of: command)
             guard var new = try change(current) else { return (current, false) }
             new.epoch = current.epoch + 1
             let entry = CatalogEntry(new, since: clock.wallMilliseconds)

@@ -41,7 +41,7 @@ extension Router {
         }
         if let validator = try command.body.nested("validator") { _ = try Filter(parsing: validator) }
         var reply = Document()
-        _ = try await changeCollection(namespace, command.context) { (current) throws(QueryError) in
+        _ = try await changeCollection(namespace, for: command.context) { (current) throws(QueryError) in
             var new = current
             for (name, value) in changes { new.options.set(name, value) }
             if changes.contains(where: { $0.0 == "validator" }) {

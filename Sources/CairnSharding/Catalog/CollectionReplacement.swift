@@ -12,18 +12,20 @@ extension Router {
     ///   same. Nil when nothing has to be.
     /// - Throws: code 17152 when they are not.
     func replaceCollection(
-        _ from: Namespace, over target: Namespace, since model: CollectionDescriptor? = nil, _ context: CommandContext
+        _ from: Namespace, over target: Namespace, since model: CollectionDescriptor? = nil, for command: CommandContext
     ) async throws(QueryError) {
-        try await repeatingWhileStale(context) { (_) async throws(QueryError) in
-            guard let current = try await changeable(from, context) else {
+        try await repeatingWhileStale(command.unhurried) { (_) async throws(QueryError) in
+            let old = try await changeable(target, for: command)
+            guard let current = try await changeable(from, for: command) else {
                 throw QueryError(.namespaceNotFound, "Source collection \(from) does not exist")
             }
+            let context = step(of: command)
             var renamed = current
             renamed.database = target.database
             renamed.name = target.collection
             renamed.epoch += 1
             renamed.readableSince = max(current.readableSince, renamingVersion)
-            if let old = try await changeable(target, context) {
+            if let old {
                 if let model, old.options != model.options || Set(old.indexes) != Set(model.indexes) {
                     throw QueryError(
                         ErrorCode(17152),

@@ -104,14 +104,15 @@ extension Router {
             guard command.body.flag("dropTarget") == true else {
                 throw QueryError(.namespaceExists, "target namespace exists")
             }
-            try await replaceCollection(from, over: to, context)
+            try await replaceCollection(from, over: to, for: context)
             return Router.done
         }
         try await checkCase(ofDatabase: to.database, context)
-        return try await repeatingWhileStale(context) { (_) async throws(QueryError) in
-            guard let current = try await changeable(from, context) else {
+        return try await repeatingWhileStale(context.unhurried) { (_) async throws(QueryError) in
+            guard let current = try await changeable(from, for: command.context) else {
                 throw QueryError(.namespaceNotFound, "Source collection \(from) does not exist")
             }
+            let context = step(of: command.context)
             var renamed = current
             renamed.database = to.database
             renamed.name = to.collection

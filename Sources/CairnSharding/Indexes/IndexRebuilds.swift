@@ -25,18 +25,17 @@ extension Router {
     public func rebuild(_ outdated: [IndexID], of collection: CollectionDescriptor) async throws(QueryError) {
         let namespace = Namespace(trusted: collection.database, collection.name)
         func change(_ step: (inout CollectionDescriptor) -> Void) async throws(QueryError) -> CollectionDescriptor {
-            let context = ownStep
-            guard let entry = try await settledEntry(namespace, context), entry.state == .ready else {
+            guard let entry = try await settledEntry(namespace, ownStep), entry.state == .ready else {
                 throw QueryError(.conflictingOperationInProgress, "\(namespace) is being copied or dropped")
             }
-            let (descriptor, isChanged) = try await changeCollection(namespace, context) {
+            let (descriptor, isChanged) = try await changeCollection(namespace, for: .endless) {
                 (current) throws(QueryError) in
                 var new = current
                 if current.id == collection.id { step(&new) }
                 return new == current ? nil : new
             }
             // Whoever made the change may have died before the groups heard of it.
-            if !isChanged { try await install(descriptor, context) }
+            if !isChanged { try await install(descriptor, ownStep) }
             return descriptor
         }
         var descriptor = try await change {

@@ -107,9 +107,8 @@ extension Router {
                 return CopyShape(
                     options: current.options, indexes: planned.descriptor.indexes, keepsIdentity: true)
             }
-            let context = step(of: command)
             do throws(QueryError) {
-                let (descriptor, _) = try await changeCollection(namespace, context) {
+                let (descriptor, _) = try await changeCollection(namespace, for: command) {
                     (current) throws(QueryError) in
                     if !isCopied { before = current.clientIndexes.count + 1 }
                     let planned = try Router.adding(wanted, rules, to: current)
@@ -162,8 +161,7 @@ extension Router {
             try await fill(index, of: descriptor)
         } catch  where error.code != .hostUnreachable && error.code != .namespaceNotFound {
             if new.contains(index.id) {
-                let context = ownStep
-                _ = try await changeCollection(namespace, context) { (current) throws(QueryError) in
+                _ = try await changeCollection(namespace, for: .endless) { (current) throws(QueryError) in
                     guard current.id == descriptor.id, current.indexes.contains(where: { new.contains($0.id) }) else {
                         return nil
                     }
@@ -249,7 +247,7 @@ extension Router {
             throw QueryError(.missingRequiredField, "BSON field 'dropIndexes.index' is missing but a required field")
         }
         var before = 0
-        _ = try await changeCollection(namespace, command.context) { (current) throws(QueryError) in
+        _ = try await changeCollection(namespace, for: command.context) { (current) throws(QueryError) in
             before = current.clientIndexes.count + 1
             let doomed = try Router.indexes(selector, in: current)
             guard !doomed.isEmpty else { return nil }

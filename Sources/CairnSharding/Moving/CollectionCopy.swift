@@ -54,14 +54,12 @@ extension Router {
         _ shape: (CollectionDescriptor) throws(QueryError) -> CopyShape?
     ) async throws(QueryError) -> (CatalogEntry, CopyShape)? {
         try await repeatingWhileStale(command.unhurried) { (_) async throws(QueryError) in
-            try await awaitCopying(of: namespace, for: command)
-            let context = step(of: command)
-            guard let current = try await changeable(namespace, context) else {
+            guard let current = try await changeable(namespace, for: command) else {
                 throw QueryError(.namespaceNotFound, "source collection \(namespace) does not exist")
             }
             guard let wanted = try shape(current) else { return nil }
             if wanted.yields { return (CatalogEntry(current, since: clock.wallMilliseconds), wanted) }
-            guard let begun = try await beginCopying(current, context) else { throw .stale }
+            guard let begun = try await beginCopying(current, step(of: command)) else { throw .stale }
             return (begun, wanted)
         }
     }

@@ -70,31 +70,23 @@ extension Router {
         QueryError(.conflictingOperationInProgress, "\(descriptor.namespace) was changed while it was copied")
     }
 
-    /// The collection of that name once nobody copies it; nil when there is none.
-    func changeable(_ namespace: Namespace, _ context: CommandContext) async throws(QueryError) -> CollectionDescriptor?
-    {
-        try await repeatingWhileStale(context) { (_) async throws(QueryError) in
-            guard let entry = try await settledEntry(namespace, context) else {
-                return nil
-            }
+    /// The collection of that name once nobody copies it, which may take as long as its size asks for; nil when there
+    /// is none.
+    ///
+    /// - Parameter command: only its client's limit ends the wait. Its usual time may be over afterwards, so what
+    ///   follows is a step of its own (``step(of:)``).
+    func changeable(
+        _ namespace: Namespace, for command: CommandContext
+    ) async throws(QueryError) -> CollectionDescriptor? {
+        while let entry = try await settledEntry(namespace, step(of: command)) {
             try Router.refuseView(entry.descriptor)
             if !entry.isBeingCopied { return entry.descriptor }
-            throw .stale
-        }
-    }
-
-    /// Waits until nobody copies the collection, which may take as long as its size asks for.
-    ///
-    /// - Parameter command: only its client's limit ends the wait.
-    func awaitCopying(of namespace: Namespace, for command: CommandContext) async throws(QueryError) {
-        while let entry = try await settledEntry(
-            namespace, step(of: command)), entry.isBeingCopied
-        {
             try command.checkInterruption()
             if let limit = command.limit, clock.nanoseconds >= limit {
                 throw QueryError(.hostUnreachable, "\(namespace) is being copied")
             }
             await sleep(nanoseconds: options.retryPauseNanosecondsMax)
         }
+        return nil
     }
 }

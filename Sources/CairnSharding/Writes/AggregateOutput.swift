@@ -10,7 +10,7 @@ import CairnQuery
 /// error leaves what was written before it.
 ///
 /// **`$out`** fills a collection of its own, `tmp.agg_out.…`, with the options and indexes of the target, and then
-/// gives it the target's name in one step of the catalog (``replaceCollection(_:over:since:_:)``). A reader sees the
+/// gives it the target's name in one step of the catalog (``replaceCollection(_:over:since:for:)``). A reader sees the
 /// old documents until then and the new ones after; an error before that leaves the target as it was.
 extension Router {
     /// Runs a pipeline to its end and writes what it gives.
@@ -147,7 +147,7 @@ private struct OutputWriter {
             try await rounds(of: cursor) { (results) async throws(QueryError) in
                 try await insert(results, into: temporary)
             }
-            try await router.replaceCollection(temporary, over: target, since: model, context)
+            try await router.replaceCollection(temporary, over: target, since: model, for: command)
             ImplicitCollections.note(target)
         } catch {
             // What cannot be dropped now is dropped by others, see `resumeCatalogWork`.
