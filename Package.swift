@@ -124,7 +124,10 @@ let package = Package(
             swiftSettings: swiftSettings),
         .target(
             name: "CairnSharding",
-            dependencies: ["CairnBSON", "CairnDefects", "CairnProtocol", "CairnQuery", "CairnSecurity"],
+            dependencies: [
+                "CairnBSON", "CairnDefects", "CairnProtocol", "CairnQuery", "CairnSecurity",
+                .product(name: "DequeModule", package: "swift-collections"),
+            ],
             swiftSettings: swiftSettings),
 
         // The shells: sockets, clocks and threads.

@@ -48,9 +48,9 @@ public final class CairnClient: Sendable {
         let eventLoops = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let eventLoop = eventLoops.next()
         do throws(ClientError) {
-            let (layout, mayRoute) = try await ClusterDiscovery.entrance(hosts, on: eventLoop)
+            let (layout, level, mayRoute) = try await ClusterDiscovery.entrance(hosts, on: eventLoop)
             let core = RoutingCore(eventLoop: eventLoop, credentials: hosts.credentials, mayRoute: mayRoute)
-            await core.start(layout: layout)
+            await core.start(layout: layout, level: level)
             return CairnClient(core: core, eventLoops: eventLoops)
         } catch {
             try? await eventLoops.shutdownGracefully()
@@ -62,7 +62,7 @@ public final class CairnClient: Sendable {
     public func sibling() async throws(ClientError) -> CairnClient {
         guard let layout = await core.layout else { throw ClientError(.closed, "the client is closed") }
         let other = RoutingCore(eventLoop: core.eventLoop, credentials: core.credentials, mayRoute: core.relay == nil)
-        await other.start(layout: layout)
+        await other.start(layout: layout, level: await core.level)
         return CairnClient(core: other, eventLoops: nil)
     }
 
@@ -204,13 +204,17 @@ actor RoutingCore {
         return home(of: namespace).flatMap { home in layout?.nodes.first { $0.id == home.leader } }?.clientAddress
     }
 
-    func start(layout: ClusterLayout) {
+    /// With it the router tells groups its time, by which change streams have what it writes in the order of its doing.
+    var level: Level? { router?.level }
+
+    func start(layout: ClusterLayout, level: Level?) {
         let gateway = ClusterGateway(layout: layout, credentials: credentials, eventLoop: eventLoop) { [weak self] in
             self?.assumeIsolated { $0.look() }
         }
         self.gateway = gateway
         self.layout = layout
         router = Router(layout: layout, gateway: gateway, clock: clock) { UInt64.random(in: 0 ... .max) }
+        router?.level = level ?? .first
         seconds = eventLoop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { [weak self] _ in
             self?.assumeIsolated { $0.everySecond() }
         }
@@ -239,6 +243,11 @@ actor RoutingCore {
             if let newest = await ClusterDiscovery.layout(newerThan: known, credentials: credentials, on: eventLoop) {
                 layout = newest
                 router?.adopt(newest)
+            }
+            if level ?? .first < Level.known.upperBound,
+                let risen = await ClusterDiscovery.level(of: known, credentials: credentials, on: eventLoop)
+            {
+                router?.level = risen
             }
             secondsUntilLook = Self.secondsBetweenLooks
             nextLookAt = clock.nanoseconds + Self.nanosecondsBetweenLooks

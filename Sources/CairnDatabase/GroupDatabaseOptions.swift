@@ -25,6 +25,10 @@ public struct GroupDatabaseOptions: Sendable {
     public var transactionsMax = 20_000
     /// Writes of a transaction that go into one log entry: a millisecond or two. A larger one is staged in parts.
     public var transactionPartWrites = 2_000
+    /// For how long records of changes are kept, and a recording goes on that nobody asks for.
+    public var changesKeptMilliseconds: UInt64 = 86_400_000
+    /// Bytes of tables above which the oldest of them go earlier.
+    public var changeLogBytesMax: UInt64 = 1 << 30
     /// Open cursors; one more is refused.
     public var cursorsMax = 10_000
     /// A cursor that nobody asked for this long is closed.

@@ -94,4 +94,15 @@ public enum Defect: String, CaseIterable, Sendable {
     case skipReadValidation
     /// A router takes a transaction for committed that only some of its groups have staged.
     case commitWithoutAllGroups
+
+    // MARK: Change streams
+
+    /// What transactions write gets no records.
+    case recordNoTransactions
+    /// A group tells readers that nothing more comes at a version at which a staged transaction may yet commit.
+    case resolvePastStaged
+    /// It tells them so without seeing to it.
+    case resolveWithoutPromise
+    /// A stream goes on with the groups that its collection had when it began.
+    case watchFormerGroups
 }

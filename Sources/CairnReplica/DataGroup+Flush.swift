@@ -61,6 +61,7 @@ extension DataGroup {
         expireDocuments()
         resumeIndexBuilds()
         if database.level < clusterLevel, case .ample? = consensus?.room(for: group) { database.record(clusterLevel) }
+        keepChangeLog()
         let now = clock.nanoseconds
         guard database.isLeading, now >= expiresSessionsAt else { return }
         expiresSessionsAt = now + 60_000_000_000
@@ -79,6 +80,13 @@ extension DataGroup {
             guard case .success(let reply) = result, let next = ExpireSessionsReply(reply.body).resume else { return }
             self?.later { [weak self] in self?.expireSessions(after: next) }
         }
+    }
+
+    /// To be called when the shell has given the replica up. It gets no tick and no flush any more, so whoever waits
+    /// here would wait for ever.
+    public func dismissAll() {
+        for watch in room.takeWatches(that: .late, now: .max) { later { watch.resume(.late) } }
+        deliver()
     }
 
     func deliver() {

@@ -69,6 +69,7 @@ public final class DataGroup {
     var expiresSessionsAt: UInt64 = 0
     /// Of the documents whose time is over.
     var expiry = ExpiryPass()
+    var changeLog = ChangeLogState()
     /// Collections of which a read took long where it stood, and when.
     private var slowReads: [CollectionID: UInt64] = [:]
     /// Of work that goes over whole collections.
@@ -169,6 +170,7 @@ public final class DataGroup {
     /// Starts a request. `completion` is called exactly once, before this returns or in a later ``flush()``.
     public func execute(_ request: GroupRequest, completion: @escaping (Result<GroupReply, GroupFailure>) -> Void) {
         if request.operation == .buildIndex { noteIndexBuild(request) }
+        if executeForStream(request, completion) { return }
         largeWritePace.note(request, to: group, clock)
         carryOut(request, completion: completion)
     }
@@ -204,7 +206,9 @@ public final class DataGroup {
         // Whoever asks is about to read replicas that may not lead, and waits until they have applied what this answer
         // names.
         if request.operation == .closeVersion { announcesCommits = true }
-        if request.transaction != nil, database.level < clusterLevel { database.record(clusterLevel) }
+        if request.transaction != nil || request.operation == .record, database.level < clusterLevel {
+            database.record(clusterLevel)
+        }
         if !request.operation.isWrite {
             // The clock is read here and now: a process that was stopped must see that its lease has run out.
             if let index = consensus.leaseReadIndex(group, now: clock.nanoseconds), index <= appliedIndex {
@@ -291,7 +295,7 @@ public final class DataGroup {
     var context: EvaluationContext { clock.context }
 
     /// A read whose moment has come.
-    private func answerNow(
+    func answerNow(
         _ request: GroupRequest, _ completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
     ) {
         let isElsewhere = request.operation != .closeVersion && readers?.takesOver() ?? false

@@ -43,7 +43,7 @@ public final class RouterNode: Service {
         let observer = LoopTurns.Observer()
         let group = MultiThreadedEventLoopGroup(
             numberOfThreads: configuration.eventLoops, metricsDelegate: observer)
-        let (layout, mayRoute) = try await ClusterDiscovery.entrance(address, on: group.next())
+        let (layout, _, mayRoute) = try await ClusterDiscovery.entrance(address, on: group.next())
         guard mayRoute else {
             throw ClientError(.server, "a router's user needs the role __system of the database admin")
         }

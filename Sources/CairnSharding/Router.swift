@@ -33,6 +33,7 @@ public final class Router {
     /// The last transaction of each session.
     var transactions: [SessionStamp: RouterTransaction] = [:]
     package internal(set) var transactionCounts = TransactionCounts()
+    let hub: ChangeHub
     var readMemory = ReadMemory()
     /// How far the index builds have come that commands of this router wait for.
     public internal(set) var indexBuilds = IndexBuildTable()
@@ -57,6 +58,7 @@ public final class Router {
         self.workers = workers
         objectIDs = ObjectIDGenerator(seed: random())
         caller = GroupCaller(layout: layout, gateway: gateway, clock: clock, options: options, random: random)
+        hub = ChangeHub(caller, clock, options, groups: layout.dataGroups)
     }
 
     /// Takes a newer layout; an older one is passed over.
@@ -176,6 +178,7 @@ public final class Router {
     public func tick() {
         expireTransactions()
         keepTransactions()
+        hub.tick()
         for cursor in cursors.removeIdle(now: clock.nanoseconds, after: options.cursorIdleNanoseconds) {
             closeAtGroups(cursor)
         }

@@ -12,6 +12,8 @@ public struct RouterOptions: Sendable {
     public var retryPauseNanoseconds: UInt64 = 10_000_000
     /// The longest such pause.
     public var retryPauseNanosecondsMax: UInt64 = 250_000_000
+    /// Bytes of the latest changes that are kept for all streams. One that is further back reads for itself.
+    public var sharedChangeBytes = 16 << 20
     /// How often a command may start anew because the catalog changed under it.
     public var staleRetriesMax = 128
     /// A cursor that nobody asked for so long is closed.

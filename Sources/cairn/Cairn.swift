@@ -15,6 +15,6 @@ struct Cairn: AsyncParsableCommand {
         version: CairnVersion.current,
         subcommands: [
             Serve.self, Route.self, Status.self, Bench.self, Inspect.self, Key.self, NodeCommand.self, Leader.self,
-            ClusterCommand.self, Recover.self, UserCommand.self, CertificateCommand.self,
+            ClusterCommand.self, Recover.self, UserCommand.self, CertificateCommand.self, Watch.self,
         ])
 }

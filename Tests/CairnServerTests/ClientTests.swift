@@ -64,6 +64,32 @@ private struct Stone: Codable, Equatable, Sendable {
         }
     }
 
+    @Test func changesComeTypedAndGoOnFromATokenUntilTheirCollectionIsDropped() async throws {
+        try await withNode { address in
+            let client = try await CairnClient.connect(to: address)
+            let stones = client.database("hill").collection("stones", of: Stone.self)
+            let changes = try await stones.changes(ChangeOptions(fullDocument: .updateLookup)).opened()
+            var stone = Stone(_id: 1, kind: "slate", weight: 0, marks: [])
+            try await stones.insertOne(stone)
+            try await stones.updateOne(["_id": 1], ["$set": ["kind": "flint"]])
+            let iterator = changes.makeAsyncIterator()
+            let (first, second) = (try #require(try await iterator.next()), try #require(try await iterator.next()))
+            if case .insert(let new) = first.operation { #expect(new == stone) } else { Issue.record("\(first)") }
+            stone = Stone(_id: 1, kind: "flint", weight: 0, marks: [])
+            guard case .update(stone, ["kind": "flint"], []) = second.operation else { throw CancellationError() }
+            let waiting = Task { try await stones.changes(resumingAfter: second.token).first { _ in true } }
+            waiting.cancel()
+            #expect(try await waiting.value == nil)
+            try await stones.drop()
+            var kinds: [Value?] = []
+            for try await change in stones.changes(resumingAfter: first.token) {
+                kinds.append(change.event["operationType"])
+            }
+            #expect(kinds == ["update", "drop", "invalidate"] && first.token < second.token && first.id == 1)
+            await client.close()
+        }
+    }
+
     @Test func codableValuesComeBackAsTheyWere() async throws {
         try await withNode { address in
             let client = try await CairnClient.connect(to: address)

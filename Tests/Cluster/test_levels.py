@@ -124,3 +124,12 @@ def test_transactions_wait_for_their_level(old_cluster):
     wait_until(lambda: all(level(cluster, node) == 3 for node in (1, 2, 3)))
     insert()
     assert cluster.node(2).upgrade.numbers.count_documents({}) == 20
+    numbers = cluster.client().upgrade.numbers
+    with pytest.raises(OperationFailure, match="need cluster level 4"):
+        numbers.watch()
+    for node in (1, 2, 3):
+        restart(cluster, node, at_level=4)
+    wait_until(lambda: all(level(cluster, node) == 4 for node in (1, 2, 3)))
+    with numbers.watch() as stream:
+        numbers.delete_one({"_id": 7})
+        assert stream.next()["documentKey"] == {"_id": 7}

@@ -396,7 +396,7 @@ class Key(NamedTuple):
 KEYS = {
     name: Key(*cells)
     for name, *cells in re.findall(
-        r"^\| `(\w+\.[\w-]+)` \| (.*) \| (.*) \| (.*) \|$",
+        r"^\| `([\w-]+\.[\w-]+)` \| (.*) \| (.*) \| (.*) \|$",
         text_of("Configuration"),
         re.MULTILINE,
     )
@@ -440,7 +440,7 @@ def test_configuration_and_the_example_file_have_every_key():
     for line in (
         (ROOT / "cluster-configs/local-3/cluster.yaml").read_text().splitlines()
     ):
-        if found := re.fullmatch(r"(?:# )?(\w+):", line):
+        if found := re.fullmatch(r"(?:# )?([\w-]+):", line):
             section = found[1]
         elif found := re.match(r"(?:  |  # |#   )([a-z-]+):", line):
             in_file.add(f"{section}.{found[1]}")

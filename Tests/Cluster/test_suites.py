@@ -25,7 +25,7 @@ PYMONGO = [
     "custom_types", "database", "examples", "grid_file", "gridfs", "gridfs_bucket", "raw_bson", "read_concern", "read_preferences",
     "retryable_writes", "retryable_writes_unified", "run_command", "session", "sessions_unified", "streaming_protocol", "versioned_api_integration",
 ]
-PYMONGO += ["causal_consistency", "transactions", "transactions_unified"]
+PYMONGO += ["causal_consistency", "transactions", "transactions_unified", "change_stream"]
 # These run against a cluster that requires users and TLS.
 PYMONGO_CLOSED = [
     "auth", "auth_spec", "credential_disclosure", "database", "saslprep", "session", "sessions_unified", "ssl",

@@ -353,6 +353,23 @@ def test_E12_E13_a_transaction_has_its_users_rights_and_ends_with_them(closed, s
         assert code(session.commit_transaction) == 251
 
 
+def test_E12_E13_a_stream_needs_its_rights_on_all_that_it_watches_and_ends_with_them(closed, shop):
+    finder = closed.login(closed.user(privileges=[(shop.name, "stones", ["find"])]), 1)
+    assert code(finder[shop.name].stones.watch) == 13
+    name = closed.user(privileges=[(shop.name, "stones", ["find", "changeStream"])])
+    client = closed.login(name, 3)
+    assert code(client[shop.name].watch) == code(client.watch) == 13
+    assert code(closed.login(closed.user(f"read@{shop.name}"), 2).watch) == 13
+    with closed.owner.watch() as everything:
+        stream = client[shop.name].stones.watch()
+        closed.user()
+        shop.stones.insert_one({"_id": "new"})
+        # Nobody hears of users.
+        assert stream.next()["documentKey"] == everything.next()["documentKey"] == {"_id": "new"}
+    closed.owner.admin.command("revokeRolesFromUser", name, roles=[name])
+    assert code(stream.next) in (13, 43, 237)
+
+
 def test_E13_a_right_that_is_granted_holds_at_once_and_ends_no_cursor(closed, shop):
     name = closed.user(f"read@{shop.name}")
     stones = closed.login(name, 2)[shop.name].stones

@@ -35,7 +35,7 @@ node:
   # Whether tests may cut the node off from its peers and make its commands fail. Not for production.
   # test-commands: false
   # The newest level that the node says it knows. A lower one keeps the way back to an older release open.
-  # level: 3
+  # level: 4
 
 raft:
   # Milliseconds between a leader's heartbeats (10 to 1,000).
@@ -75,6 +75,12 @@ storage:
   ttl-sleep-seconds: 60
   # Seconds for which snapshot reads can go back. What was overwritten stays on the disk for as long.
   # history-seconds: 75
+
+# What is recorded for change streams (watched or always), and how much of it each group keeps.
+# change-streams:
+#   record: watched
+#   keep-seconds: 86400
+#   keep-bytes: 1073741824
 
 # Without these, whoever reaches a port owns the data. Sources/cairn/Cairn.docc/Security.md closes a cluster.
 # security:

@@ -68,6 +68,12 @@ storage:
   # Seconds for which snapshot reads can go back. What was overwritten stays on the disk for as long.
   # history-seconds: 75
 
+# What is recorded for change streams (watched or always), and how much of it each group keeps.
+# change-streams:
+#   record: watched
+#   keep-seconds: 86400
+#   keep-bytes: 1073741824
+
 log:
   # trace, debug, info, notice, warning, error or critical
   level: info

@@ -17,10 +17,10 @@ public enum ClusterDiscovery {
         try await entrance(address, on: eventLoop).layout
     }
 
-    /// The same, and whether the address's user may send requests straight to the groups.
+    /// The same, the cluster's level, and whether the address's user may send requests straight to the groups.
     package static func entrance(
         _ address: ConnectionString, on eventLoop: any EventLoop
-    ) async throws(ClientError) -> (layout: ClusterLayout, mayRoute: Bool) {
+    ) async throws(ClientError) -> (layout: ClusterLayout, level: Level?, mayRoute: Bool) {
         let reply = try await ask(address, ["cairnLayout": 1, "$db": "admin"], on: eventLoop, timeout: layoutWithin)
         guard reply["code"] != .int32(ErrorCode.unauthorized.rawValue) else {
             throw ClientError(
@@ -30,7 +30,7 @@ public enum ClusterDiscovery {
         guard let layout = ClusterLayout(document: reply) else {
             throw ClientError(.malformedAnswer, "what answered is no Cairn node", reply: reply)
         }
-        return (layout, reply["mayRoute"]?.isTruthy ?? true)
+        return (layout, level(in: reply), reply["mayRoute"]?.isTruthy ?? true)
     }
 
     /// The layout that the first node to answer has, if it is newer than what is known.
@@ -61,9 +61,13 @@ public enum ClusterDiscovery {
                 let reply = try? await ask(
                     address, ["cairnLayout": 1, "$db": "admin"], on: eventLoop, timeout: layoutWithin)
             else { continue }
-            return reply["level"]?.int64Exactly.flatMap(UInt16.init(exactly:)).map(Level.init)
+            return level(in: reply)
         }
         return nil
+    }
+
+    private static func level(in reply: Document) -> Level? {
+        reply["level"]?.int64Exactly.flatMap(UInt16.init(exactly:)).map(Level.init)
     }
 
     /// The first of these hosts that answers a ping.

@@ -15,6 +15,8 @@ struct Catalog {
     private(set) var ceiling = Version(rawValue: 0)
     /// Entries and keys of this level may be written.
     private(set) var level = Level.first
+    private(set) var recordings: [WatchScope: Recording] = [:]
+    private(set) var changeLosses = ChangeLogLosses()
 
     init(group: GroupID) {
         self.group = group
@@ -33,7 +35,7 @@ struct Catalog {
     init(group: GroupID, reading engine: Engine) throws {
         self.init(group: group)
         let version = engine.lastVersion
-        for kind in [SystemKey.Kind.ceiling, .level, .dropped, .indexFlags, .descriptor] {
+        for kind in [SystemKey.Kind.ceiling, .level, .dropped, .indexFlags, .descriptor, .recording, .changeLosses] {
             let lower = SystemKey.prefix(kind)
             let upper = SystemKey.prefixEnd(kind)
             let iterator = try engine.makeIterator(lower: lower[...], upper: upper[...])
@@ -109,7 +111,9 @@ struct Catalog {
             }
             ceiling = max(ceiling, Version(rawValue: number))
         case .level: level = try Level(stored: value)
-        case .session, .appliedTerm, .appliedConfiguration, .totalsTrust, .staged, .stagedPart: break
+        case .recording(let scope): recordings[scope] = try value.map(Recording.init(decoding:))
+        case .changeLosses: changeLosses = try ChangeLogLosses(decoding: value ?? [])
+        case .change, .session, .appliedTerm, .appliedConfiguration, .totalsTrust, .staged, .stagedPart: break
         case nil: throw DatabaseError(.corruption, "a key of the system space is not known: \(Array(key))")
         }
     }

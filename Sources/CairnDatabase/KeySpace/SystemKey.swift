@@ -9,6 +9,9 @@
 /// 0 u32 ‖ 6 u16                                      → term of the last applied entry u64 LE
 /// 0 u32 ‖ 7 u16                                      → payload of the last applied configuration entry
 /// 0 u32 ‖ 8 u16                                      → whether totals are right (TotalsTrust)
+/// 0 u32 ‖ 10 u16 ‖ scope                             → that its changes are recorded (Recording)
+/// 0 u32 ‖ 11 u16                                     → what the change log has lost (ChangeLogLosses)
+/// 0 u32 ‖ 12 u16 ‖ position                          → a change of a document (ChangeRecord)
 /// 0 u32 ‖ 13 u16 ‖ session 16 bytes ‖ number u64 BE  → a transaction that is staged or finished (StagedRecord)
 /// 0 u32 ‖ 14 u16 ‖ session ‖ number ‖ part u32 BE    → some of its writes (WriteBatch)
 /// 0 u32 ‖ 15 u16                                     → the level from here on u64 LE; none is level 1
@@ -25,6 +28,9 @@ enum SystemKey: Equatable {
     case appliedTerm
     case appliedConfiguration
     case totalsTrust
+    case recording(WatchScope)
+    case changeLosses
+    case change(ChangePosition)
     case staged(SessionStamp)
     case stagedPart(SessionStamp, UInt32)
     case level
@@ -38,6 +44,9 @@ enum SystemKey: Equatable {
         case appliedTerm = 6
         case appliedConfiguration = 7
         case totalsTrust = 8
+        case recording = 10
+        case changeLosses = 11
+        case change = 12
         case staged = 13
         case stagedPart = 14
         case level = 15
@@ -67,6 +76,9 @@ enum SystemKey: Equatable {
         case .appliedTerm: return key(.appliedTerm)
         case .appliedConfiguration: return key(.appliedConfiguration)
         case .totalsTrust: return key(.totalsTrust)
+        case .recording(let scope): return key(.recording) + scope.name
+        case .changeLosses: return key(.changeLosses)
+        case .change(let position): return ChangeLog.key(position)
         case .staged(let id):
             return key(.staged, (id.sessionHigh, 8), (id.sessionLow, 8), (UInt64(bitPattern: id.transactionNumber), 8))
         case .stagedPart(let id, let part):
@@ -103,6 +115,11 @@ enum SystemKey: Equatable {
         case (.appliedTerm, 0): self = .appliedTerm
         case (.appliedConfiguration, 0): self = .appliedConfiguration
         case (.totalsTrust, 0): self = .totalsTrust
+        case (.recording, _): self = .recording(WatchScope(name: Array(key.dropFirst(KeySpace.prefixBytes))))
+        case (.changeLosses, 0): self = .changeLosses
+        case (.change, _):
+            guard let position = ChangePosition(bytes: key.dropFirst(KeySpace.prefixBytes)) else { return nil }
+            self = .change(position)
         case (.staged, 24): self = .staged(transaction)
         case (.stagedPart, 28): self = .stagedPart(transaction, UInt32(number(30, 4)))
         case (.level, 0): self = .level

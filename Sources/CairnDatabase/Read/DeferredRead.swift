@@ -19,6 +19,8 @@ public struct DeferredRead: Sendable {
         case more(OpenCursor, id: Int64, count: Int)
         /// Brings into memory what a write will look at, or tries whether it is too much work.
         case preparation(WritePreparation)
+        /// Its version is retained, too.
+        case changeLog(ChangeLogRead)
     }
 
     /// What came of it.
@@ -28,6 +30,7 @@ public struct DeferredRead: Sendable {
             case more(OpenCursor, id: Int64, Result<(documents: [Document], isExhausted: Bool), GroupFailure>)
             /// Or a reason not to evaluate the write at all.
             case preparation(Result<PreparedWrite, GroupFailure>)
+            case changeLog(ChangeLogRead, Result<GroupReply, GroupFailure>)
             case unfinished(DeferredRead)
         }
         let found: Found
@@ -59,7 +62,7 @@ public struct DeferredRead: Sendable {
         switch work {
         case .query(let query): request = query.request
         case .preparation(let preparation): request = preparation.request
-        case .more: return false
+        case .more, .changeLog: return false
         }
         guard !isLong, request.documents.count <= 1 else { return false }
         if request.operation == .insert { return true }
@@ -73,6 +76,7 @@ public struct DeferredRead: Sendable {
         case .query(let query): query.interruption
         case .more(let cursor, _, _): cursor.interruption
         case .preparation(let preparation): preparation.interruption
+        case .changeLog: nil
         }
     }
 
@@ -82,6 +86,7 @@ public struct DeferredRead: Sendable {
         case .query(let query): query.options.queryMemory
         case .more(let cursor, _, _): cursor.memory
         case .preparation(let preparation): preparation.options.queryMemory
+        case .changeLog: nil
         }
     }
 
@@ -119,6 +124,7 @@ public struct DeferredRead: Sendable {
                 return found
             }
             found = .more(cursor, id: id, result)
+        case .changeLog(let read): found = .changeLog(read, attempt { try read.run() })
         case .preparation(let preparation):
             do {
                 found = .preparation(.success(try preparation.run(isOverdue: isOverdue)))

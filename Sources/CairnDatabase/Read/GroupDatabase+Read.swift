@@ -17,6 +17,8 @@ extension GroupDatabase {
         case .closeVersion: return try closeVersion(request, context)
         case .stagedHorizon: return answer(GroupReply(PromiseReply(version: staged.horizon(engine.lastVersion))))
         case .keepTransactions: return answer(keepTransactions(request, context))
+        case .events: return try events(request, context, mode)
+        case .pastEvents: return try pastEvents(request, mode)
         case .members: throw QueryError(.illegalOperation, "the database does not know who its replicas are")
         case .interrupt: throw QueryError(.illegalOperation, "the database does not know what is under way")
         case .statistics where catalog[request.collection] == nil: return answer(try statisticsOfNothing(request))
@@ -214,6 +216,7 @@ extension GroupDatabase {
     /// Lets go of a deferred read that will not be run.
     public func abandon(_ read: DeferredRead) {
         if case .query(let query) = read.work { query.engine.release(query.version!) }
+        if case .changeLog(let read) = read.work { read.engine.release(read.version) }
     }
 
     /// The same read, when it is to be run among those that take long; there is nothing to conclude yet then.
@@ -243,6 +246,9 @@ extension GroupDatabase {
                     throw GroupFailure.unavailable("the replica took a snapshot while it was read")
                 }
                 return .reply(try reply(to: query, with: found))
+            case .changeLog(let read, let result):
+                read.engine.release(read.version)
+                return .reply(try result.get())
             case .more(let cursor, let id, let result):
                 let (documents, isExhausted) = try result.get()
                 if isExhausted { cursors.remove(id, engine: engine) }

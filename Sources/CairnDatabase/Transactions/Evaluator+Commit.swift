@@ -32,7 +32,7 @@ extension Evaluator {
                 transaction.position <= options.transactionPartWrites
             {
                 try noteCommit(of: mark.id, transaction.totals, context)
-                for entry in writes { if let value = entry.value { put(entry.key, value) } else { delete(entry.key) } }
+                putAll(writes)
                 transactions.close(mark.id)
                 if isBatchFull { closeBatch(nowMilliseconds: context.nowMilliseconds) }
                 return GroupReply(OutcomeReply(.committed(nil)))
@@ -44,6 +44,18 @@ extension Evaluator {
         }
         try stagePart(of: transaction, context)
         return transaction.unstaged == nil ? try outcome(request, context) : nil
+    }
+
+    private func putAll(_ writes: OpenTransaction.Writes) {
+        var records: [(key: [UInt8], value: ArraySlice<UInt8>)] = []
+        for entry in writes {
+            guard let value = entry.value else {
+                delete(entry.key)
+                continue
+            }
+            if ChangeLog.contains(entry.key[...]) { records.append((entry.key, value)) } else { put(entry.key, value) }
+        }
+        for record in records.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) { queue(record.value) }
     }
 
     private func mark(of request: GroupRequest) throws -> TransactionMark {
@@ -59,7 +71,7 @@ extension Evaluator {
         guard asked.participants.contains(catalog.group) else {
             return QueryError(.badValue, "group \(catalog.group.rawValue) is not among the participants")
         }
-        guard transaction.byteCount <= options.transactionBytesMax else { return tooLarge }
+        guard transaction.fits(in: options.transactionBytesMax) else { return tooLarge }
         // The other groups would have to follow it into the future.
         let version = max(VersionClock.milliseconds(of: clock.last), context.nowMilliseconds)
         if asked.participants.count > 1, version > asked.wallMilliseconds + options.clockDriftMillisecondsMax {

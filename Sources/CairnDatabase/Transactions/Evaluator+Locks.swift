@@ -21,7 +21,7 @@ extension Evaluator {
             if let holder, !options.defects.contains(.overlookLocks) { throw Locked(by: holder.id) }
             return
         }
-        guard transaction.byteCount <= options.transactionBytesMax,
+        guard transaction.fits(in: options.transactionBytesMax),
             transaction.locks.count <= options.transactionLocksMax
         else { throw GroupFailure.error(tooLarge) }
         guard holder !== transaction else { return }

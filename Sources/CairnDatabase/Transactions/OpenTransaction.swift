@@ -23,6 +23,8 @@ final class OpenTransaction {
     /// Counts what it has written.
     private(set) var position: TipPosition = 0
     private(set) var byteCount = 0
+    /// Those of them that are records for change streams.
+    var recordedByteCount = 0
     private(set) var recent = RecentRecords()
     private(set) var totals: [CollectionID: CollectionTotals] = [:]
     /// What its statements did, so that a request that comes twice acts once.
@@ -43,6 +45,12 @@ final class OpenTransaction {
     var isOpen: Bool { record == nil }
     var isInherited: Bool { workspace == 0 }
     var layers: Layers { Layers(youngest: youngest, frozen: frozen) }
+
+    /// Whether it has written no more than so much. That somebody watches must not make it too large, so records have
+    /// a bound of their own: an update's may have the document twice, and the difference.
+    func fits(in bytesMax: Int) -> Bool {
+        byteCount - recordedByteCount <= bytesMax && recordedByteCount <= 3 * bytesMax
+    }
 
     func set(_ key: [UInt8], _ value: ArraySlice<UInt8>?) {
         position += 1

@@ -138,7 +138,7 @@ final class StagedTransactions {
                     guard let writes = try engine.get(key) else {
                         throw DatabaseError(.corruption, "a part of transaction \(id.text) is missing")
                     }
-                    changes.late.append((try WriteBatch(decoding: writes), version))
+                    changes.late.append((ChangeLog.dating(try WriteBatch(decoding: writes), version), version))
                 default: break
                 }
             case .deleteRange: break

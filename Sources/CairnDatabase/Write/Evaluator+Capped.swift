@@ -8,7 +8,8 @@ extension Evaluator {
     /// What the insertion of a document does to the order.
     struct CappedInsertion {
         fileprivate var state: CappedOrder.State
-        /// Those that make room, oldest first; documents are there only when they have index entries.
+        /// Those that make room, oldest first; documents are there only when they have index entries, or
+        /// streams are to hear of them.
         fileprivate var evicted: [(sequence: UInt64, record: [UInt8], size: Int, document: Document?)] = []
     }
 
@@ -37,7 +38,9 @@ extension Evaluator {
                 let entry = try CappedOrder.Entry(decoding: cursor.value)
                 let record = entry.recordKey(collection.id)
                 var old: Document?
-                if !collection.indexes.isEmpty { old = try view.get(record[...]).map { Document(trusted: $0) } }
+                if !collection.indexes.isEmpty || isRecorded(collection) {
+                    old = try view.get(record[...]).map { Document(trusted: $0) }
+                }
                 let sequence = CappedOrder.sequence(ofOrder: cursor.key)
                 insertion.evicted.append((sequence, record, Int(entry.size), old))
                 state.first = sequence + 1
@@ -59,6 +62,7 @@ extension Evaluator {
             if let document {
                 let changes = try indexChanges(collection, record: record, old: document, new: nil)
                 try write(collection, record: record, document: nil, changes)
+                if isRecorded(collection) { self.record(from: document, to: nil, in: collection) }
             } else {
                 delete(record)
             }

@@ -74,6 +74,7 @@ extension Evaluator {
             try write(collection, record: record, document: nil, changes)
         }
         count(collection, documents: -1, bytes: -document.byteCount)
+        if isRecorded(collection) { self.record(from: document, to: nil, in: collection) }
         if let place { forget(document, record: record, at: place, of: collection) }
     }
 }

@@ -96,6 +96,7 @@ extension Evaluator {
             try write(collection, record: key, document: document, changes)
         }
         count(collection, documents: 1, bytes: document.byteCount)
+        if isRecorded(collection) { record(from: nil, to: document, in: collection) }
         if let room { try append(document, record: key, room, to: collection) }
     }
 

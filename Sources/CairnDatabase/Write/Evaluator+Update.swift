@@ -154,6 +154,7 @@ extension Evaluator {
             try write(collection, record: record, document: outcome.document, changes)
         }
         count(collection, documents: 0, bytes: outcome.document.byteCount - old.byteCount)
+        if isRecorded(collection) { self.record(from: old, to: outcome.document, by: statement.update, in: collection) }
         if let place { resize(old, to: outcome.document, record: record, at: place, of: collection) }
         return outcome
     }

@@ -42,6 +42,7 @@ final class Evaluator {
     var recent = RecentRecords()
     /// How much there is of each collection that was written to.
     private(set) var totals: TotalsLedger
+    var changes: ChangeQueue
     /// For upserts that name no `_id`.
     var objectIDs: ObjectIDGenerator
 
@@ -51,6 +52,7 @@ final class Evaluator {
     ) {
         self.transactions = transactions
         self.totals = totals
+        changes = ChangeQueue(applied: engine.lastVersion)
         self.engine = engine
         self.options = options
         self.catalog = catalog
@@ -157,6 +159,13 @@ final class Evaluator {
         tip.set(key, nil, position: openPosition)
     }
 
+    /// Adds a record to the change log, at the version that the open batch will get.
+    func queue(_ record: ArraySlice<UInt8>) {
+        cost &+= 2 &+ record.count >> 10
+        bytesWritten &+= record.count
+        changes.append(record)
+    }
+
     /// Deletes a range whose keys are never read again; see ``Tip``.
     func deleteRange(from: [UInt8], to: [UInt8]) {
         willWrite()
@@ -227,10 +236,15 @@ final class Evaluator {
         try catalog.note(key: bytes[...], value: value, at: Version(rawValue: clock.last.rawValue))
         if let value { put(bytes, value) } else { delete(bytes) }
         proposals.batchTouchesCatalog = true
+        switch key {
+        case .descriptor(let id): changes.isRecorded[id] = nil
+        case .recording: changes.isRecorded = [:]
+        default: break
+        }
     }
 
     /// Whether the batch is as large as one log entry should be.
-    var isBatchFull: Bool { proposals.batch.byteCount >= options.proposalBytesMax }
+    var isBatchFull: Bool { proposals.batch.byteCount + changes.byteCount >= options.proposalBytesMax }
 
     /// Ends the open batch: what follows belongs to the next log entry.
     func closeBatch(nowMilliseconds: UInt64) {
@@ -241,6 +255,7 @@ final class Evaluator {
     /// - Parameter version: the last that the clock has given out.
     func closeBatch(at version: Version) {
         totals.write(into: &proposals.batch, at: version, applied: engine.lastVersion)
+        changes.write(into: &proposals, of: catalog.group, at: version)
         proposals.close(at: version, ceiling: proposedCeiling)
     }
 
@@ -326,8 +341,12 @@ final class Evaluator {
         case .outcome: reply = try outcome(request, context)
         case .finish: reply = try finish(request, context)
         case .forgetFinished: reply = try forgetFinished(request)
+        case .record: reply = try beginRecording(request, context)
+        case .fileEvents: reply = try fileEvents(request)
+        case .trimEvents: reply = try trimEvents(request, context)
+        case .backfill: throw QueryError(.illegalOperation, "the database takes the halves of a step one by one")
         case .find, .getMore, .killCursors, .count, .distinct, .aggregate, .explain, .statistics, .validate,
-            .members, .changes, .interrupt, .closeVersion, .stagedHorizon, .keepTransactions:
+            .members, .changes, .interrupt, .closeVersion, .stagedHorizon, .keepTransactions, .events, .pastEvents:
             preconditionFailure("\(request.operation) is no write")
         }
         guard let reply else { return rest() }

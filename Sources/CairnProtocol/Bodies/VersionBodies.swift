@@ -7,6 +7,8 @@ package struct PromiseBody: OperationBody {
 
     package init(_ document: Document) { self.document = document }
 
+    package init(atLeast version: Version) { document = ["at": Value(bitsOf: version.rawValue)] }
+
     /// The version is to be no lower than this one.
     package var atLeast: Version? { version("at") }
 }

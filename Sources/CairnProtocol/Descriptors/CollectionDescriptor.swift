@@ -19,7 +19,7 @@ public struct Chunk: Hashable, Sendable {
 /// The meta group owns descriptors and raises the epoch with every change; a data group keeps the copy that it was
 /// given last in its own log. As a document: `{_id: id, uuid, db, name, epoch: int64, options, indexes: […],
 /// nextIndexID, shardKey, placement, chunks: [{from, to, group}], clustered?, sealed?, retriesUntil?: date,
-/// readableSince?: int64}`.
+/// readableSince?: int64, copy?}`.
 ///
 /// - Invariant: chunks are sorted, disjoint, and cover every slot.
 /// - Invariant: no two indexes share an id, and every id is below ``nextIndexID``.
@@ -60,6 +60,9 @@ public struct CollectionDescriptor: Hashable, Sendable {
     public var retriesUntil: Int64?
     /// In a collection that got its name from another: before this version, it did not hold what that name stood for.
     public var readableSince = Version.zero
+    /// Whether it is being filled to take the place of a collection that stays the same to clients. Change streams hear
+    /// nothing of it.
+    public var isCopy = false
 
     public init(
         id: CollectionID, uuid: [UInt8], database: String, name: String, epoch: UInt64 = 1,
@@ -148,6 +151,7 @@ public struct CollectionDescriptor: Hashable, Sendable {
         if isSealed { builder.append("sealed", .bool(true)) }
         if let retriesUntil { builder.append("retriesUntil", .date(milliseconds: retriesUntil)) }
         if readableSince != .zero { builder.append("readableSince", Value(bitsOf: readableSince.rawValue)) }
+        if isCopy { builder.append("copy", .bool(true)) }
         return builder.finish()
     }
 
@@ -176,6 +180,7 @@ public struct CollectionDescriptor: Hashable, Sendable {
         }
         self.placement = placement
         isSealed = document["sealed"]?.asBool ?? false
+        isCopy = document["copy"]?.asBool ?? false
         if case .date(let milliseconds)? = document["retriesUntil"] { retriesUntil = milliseconds }
         readableSince = Version(UInt64(bitPattern: document["readableSince"]?.int64Exactly ?? 0))
         for value in indexes {

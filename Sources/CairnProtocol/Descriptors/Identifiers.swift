@@ -20,6 +20,9 @@ public struct CollectionID: RawRepresentable, Hashable, Comparable, Sendable, Cu
     /// The meta group's collection with an entry for each of the others.
     public static let catalog = CollectionID(1)
 
+    /// The meta group's collection through which streams hear of what changes no entry of the catalog.
+    package static let notices = CollectionID(5)
+
     @inlinable
     public static func < (left: CollectionID, right: CollectionID) -> Bool {
         left.rawValue < right.rawValue

@@ -13,9 +13,11 @@ public struct Level: RawRepresentable, Hashable, Comparable, Sendable, CustomStr
     public static let recorded = Level(rawValue: 2)
     /// Requests and answers carry times and transactions, and groups store staged ones.
     public static let transactions = Level(rawValue: 3)
+    /// Groups keep logs of changes for streams.
+    public static let changeStreams = Level(rawValue: 4)
 
     /// The levels that this build can work at.
-    public static let known = first...transactions
+    public static let known = first...changeStreams
 
     public static func < (left: Level, right: Level) -> Bool { left.rawValue < right.rawValue }
 

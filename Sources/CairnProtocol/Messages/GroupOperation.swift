@@ -80,6 +80,19 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
     case forgetFinished = 31
     /// Says that the router of open transactions is still there. `KeepBody`.
     case keepTransactions = 33
+    /// Begins or prolongs the recording of changes. `RecordBody` → `RecordReply`.
+    case record = 34
+    /// `EventsBody` → `EventsReply` and a page of the change log.
+    case events = 35
+    /// One step of filling the change log from the tablet's history. `BackfillBody` → the next step's. The error is
+    /// 286 when that is not kept.
+    case backfill = 36
+    /// The first half of such a step: `BackfillBody` → the next step's, with the records that were found.
+    case pastEvents = 37
+    /// The second half: stores them. It takes what ``pastEvents`` gave.
+    case fileEvents = 38
+    /// `TrimBody`.
+    case trimEvents = 39
     /// `InterruptBody`. The read ends with error 11601. The replica answers, leader or not.
     case interrupt = 32
 
@@ -88,10 +101,11 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
         switch self {
         case .insert, .update, .delete, .findAndModify, .installDescriptor, .dropCollection, .buildIndex,
             .releaseIfEmpty, .promiseReadVersion, .checkExecuted, .expireSessions,
-            .expireDocuments, .adopt, .quiesce, .commit, .outcome, .finish, .forgetFinished:
+            .expireDocuments, .adopt, .quiesce, .commit, .outcome, .finish, .forgetFinished, .record, .backfill,
+            .fileEvents, .trimEvents:
             true
         case .find, .getMore, .killCursors, .count, .distinct, .aggregate, .explain, .statistics, .validate,
-            .members, .changes, .interrupt, .closeVersion, .stagedHorizon, .keepTransactions:
+            .members, .changes, .interrupt, .closeVersion, .stagedHorizon, .keepTransactions, .events, .pastEvents:
             false
         }
     }
@@ -100,7 +114,7 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
     /// What a deletion or a promise to a reader adds to a log is little, and the former makes room.
     public var takesRoom: Bool {
         switch self {
-        case .insert, .update, .findAndModify, .installDescriptor, .buildIndex, .commit: true
+        case .insert, .update, .findAndModify, .installDescriptor, .buildIndex, .commit, .fileEvents: true
         default: false
         }
     }
@@ -109,7 +123,8 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
     public var isCollectionless: Bool {
         switch self {
         case .getMore, .killCursors, .promiseReadVersion, .checkExecuted, .expireSessions, .members, .interrupt,
-            .closeVersion, .commit, .outcome, .finish, .stagedHorizon, .forgetFinished, .keepTransactions:
+            .closeVersion, .commit, .outcome, .finish, .stagedHorizon, .forgetFinished, .keepTransactions, .record,
+            .events, .backfill, .pastEvents, .fileEvents, .trimEvents:
             true
         default: false
         }
@@ -136,7 +151,9 @@ extension GroupOperation {
     /// Whether only the cluster's own nodes may ask it, over the peer port. The others are for routers too.
     package var isForNodes: Bool {
         switch self {
-        case .expireSessions, .expireDocuments, .closeVersion, .releaseIfEmpty, .forgetFinished: true
+        case .expireSessions, .expireDocuments, .closeVersion, .releaseIfEmpty, .forgetFinished, .pastEvents,
+            .fileEvents, .trimEvents:
+            true
         default: false
         }
     }

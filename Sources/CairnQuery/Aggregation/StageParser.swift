@@ -146,6 +146,13 @@ struct StageParser {
         "$currentOp": { (parser, value, name) throws(QueryError) in
             [step(name, value, .report(try parser.currentOperations(value)))]
         },
+        // A router takes these two off a stream's pipeline, so here they are out of place.
+        "$changeStream": { (_, _, name) throws(QueryError) in
+            throw QueryError(ErrorCode(40602), "\(name) is only valid as the first stage of a command's own pipeline")
+        },
+        "$changeStreamSplitLargeEvent": { (_, _, name) throws(QueryError) in
+            throw QueryError(.illegalOperation, "\(name) can only be used in a $changeStream pipeline")
+        },
         "$listSessions": listSessions, "$listLocalSessions": listSessions,
         "$out": { (parser, value, name) throws(QueryError) in
             [step(name, value, .output(try parser.out(value)))]
@@ -156,7 +163,7 @@ struct StageParser {
     ]
 
     /// Stages of MongoDB that this server does not run.
-    private static let unbuilt = ["$geoNear", "$changeStream", "$search", "$searchMeta", "$vectorSearch"]
+    private static let unbuilt = ["$geoNear", "$search", "$searchMeta", "$vectorSearch"]
 
     private static let later: Parse = { (_, _, name) throws(QueryError) -> [Pipeline.Step] in
         throw QueryError(.notImplemented, "the stage \(name) is not supported")

@@ -119,6 +119,15 @@ public struct Update: Sendable {
         return Outcome(document: isModified ? result : document, isModified: isModified)
     }
 
+    /// What it has changed of a document, for change streams (``UpdateDescription``); nil for a replacement.
+    package func description(from old: Document, to new: Document) -> Document? {
+        switch body {
+        case .operators(let tree): UpdateDescription.of(old, new, guidedBy: tree)
+        case .pipeline: UpdateDescription.of(old, new)
+        case .replacement: nil
+        }
+    }
+
     /// The document that an upsert inserts: what the filter demands, changed by the update.
     ///
     /// - Parameter newID: The `_id` if neither filter nor update gives one.

@@ -121,6 +121,21 @@ struct UpdateTree: Sendable {
         }
     }
 
+    /// What has changed a field or element; nil when it may have been one of several.
+    func onlyNode(for name: String) -> Node? {
+        let name = BSONString(name)
+        if let place = fields[name] { return children[place].node }
+        var others: [Node] = []
+        for (step, node) in children[fields.count...] {
+            guard case .field(let component) = step else {
+                others.append(node)
+                continue
+            }
+            if component.name == name { return node }
+        }
+        return others.count == 1 ? others[0] : nil
+    }
+
     // MARK: Applying
 
     struct Situation {

@@ -71,6 +71,7 @@ enum MetricsPage {
             "cairn_storage_replaced_bytes", .gauge,
             "Bytes of tables that the originals of spread collections keep, for 11 minutes.", replaced)
         await addTransactions(of: node, to: &page)
+        await StreamMetrics(of: node).append(to: &page, node.shared.configuration)
         return page.text
     }
 

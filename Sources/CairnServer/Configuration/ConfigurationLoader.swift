@@ -18,6 +18,7 @@ public enum ConfigurationLoader {
         "storage.reserve-bytes", "storage.memtable-bytes", "storage.cache-bytes", "storage.memory-bytes",
         "storage.tablet-wal", "storage.reader-threads",
         "storage.compaction-bytes-per-second", "storage.ttl-sleep-seconds", "storage.history-seconds",
+        "change-streams.record", "change-streams.keep-seconds", "change-streams.keep-bytes",
         "encryption.key-file", "encryption.key", "encryption.key-command",
         "encryption.previous-key-file", "encryption.previous-key", "encryption.previous-key-command",
         "security.users", "security.iterations", "security.tls", "security.peers", "security.certificate",
@@ -115,6 +116,11 @@ public enum ConfigurationLoader {
         if let value = try reader.integer("storage.ttl-sleep-seconds") { result.expirySleepSeconds = value }
         if let value = try reader.integer("storage.history-seconds") { result.historySeconds = value }
         if let value = try reader.boolean("storage.tablet-wal") { result.tabletsHaveWAL = value }
+        if let value = try reader.integer("change-streams.keep-seconds") { result.changesKeptSeconds = value }
+        if let value = try reader.integer("change-streams.keep-bytes") { result.changeLogBytesMax = value }
+        if let value = try reader.word("change-streams.record") {
+            result.changeRecording = try RecordingMode(parsing: value)
+        }
         result.encryption = try masterKey("key", reader)
         result.previousEncryption = try masterKey("previous-key", reader)
         if result.encryption == nil, result.previousEncryption != nil {
@@ -286,9 +292,9 @@ public enum ConfigurationLoader {
                     fix: known.isEmpty ? "remove the section '\(section)'" : "one of \(known) may be meant")
             }
             if !keys.contains(where: { $0.hasPrefix(section + ".") }) {
+                let known = Set(keys.map { $0.prefix { $0 != "." } }).sorted().joined(separator: ", ")
                 throw ConfigurationError(
-                    file: file, key: section, problem: "unknown section",
-                    fix: "sections are cluster, encryption, log, node, raft, storage")
+                    file: file, key: section, problem: "unknown section", fix: "sections are \(known)")
             }
         }
     }

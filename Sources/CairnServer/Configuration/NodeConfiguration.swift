@@ -82,7 +82,7 @@ public struct NodeConfiguration: Sendable {
     public var eventLoops = 1
     /// The newest level that the node says it knows. Below this build's, it keeps the cluster where older builds can
     /// still come back.
-    public var level = 3
+    public var level = 4
     var newestLevel: Level { Level(rawValue: UInt16(clamping: level)) }
     /// A name that all nodes of a cluster share; peers of another name are refused.
     public var clusterName = "cairn"
@@ -125,6 +125,12 @@ public struct NodeConfiguration: Sendable {
     public var expirySleepSeconds = 60
     /// For how long snapshot reads can go back (75 seconds to 7 days). It has to outlast a transaction.
     public var historySeconds = 75
+    /// Whether changes are recorded for streams though nobody watches.
+    public var changeRecording = RecordingMode.watched
+    /// For how long a change stream can be resumed (10 seconds to a year).
+    public var changesKeptSeconds = 86_400
+    /// Bytes of each group's log of changes above which its oldest go earlier (1 MiB or more).
+    public var changeLogBytesMax = 1 << 30
     /// Bytes of the data folder's disk that stay free: below, the node takes no writes but deletes (1 MiB to 1 TiB).
     public var spaceReserveBytes = 256 << 20
     /// Log bytes that a group may keep beyond what its tablet has made durable, before lagging peers get a snapshot.
@@ -273,6 +279,12 @@ public struct NodeConfiguration: Sendable {
         try check(
             (75...604_800).contains(historySeconds), "storage.history-seconds",
             "\(historySeconds) is not in 75...604800", "leave it out")
+        try check(
+            (10...31_536_000).contains(changesKeptSeconds), "change-streams.keep-seconds",
+            "\(changesKeptSeconds) is not in 10...31536000", "leave it out")
+        try check(
+            changeLogBytesMax >= 1 << 20, "change-streams.keep-bytes", "\(changeLogBytesMax) is below 1048576",
+            "leave it out")
         for text in listenAddresses {
             try check(clientEndpoint(text) != nil, "node.listen", "'\(text)' is no address", "write HOST or HOST:PORT")
         }

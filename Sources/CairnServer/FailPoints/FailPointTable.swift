@@ -21,9 +21,17 @@ final class FailPointTable: Sendable {
     /// - Returns: how often the fail point had acted.
     /// - Throws: for a name, a mode or data that mean nothing.
     func configure(_ name: String, mode: Value?, data: Document?) throws(QueryError) -> Int64 {
-        guard name == "failCommand" else { throw QueryError(.failPointSetFailed, "\(name) not found") }
+        var data = data ?? Document()
+        if name == "failGetMoreAfterCursorCheckout" {
+            // Drivers' tests of change streams set it: the error gets the label that a stream's own would.
+            data.set("failCommands", ["getMore"])
+            let code = data["errorCode"]?.int64Exactly.flatMap(Int32.init(exactly:)).map { ErrorCode($0) }
+            if code.map(Router.isResumable) == true { data.set("errorLabels", ["ResumableChangeStreamError"]) }
+        } else if name != "failCommand" {
+            throw QueryError(.failPointSetFailed, "\(name) not found")
+        }
         let mode = try FailPointMode(parsing: mode)
-        let plan = try CommandFailurePlan(parsing: data ?? Document())
+        let plan = try CommandFailurePlan(parsing: data)
         return failCommand.withLock { entry in
             let count = entry.count
             entry = Entry(mode: mode, plan: plan)

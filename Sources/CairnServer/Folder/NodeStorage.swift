@@ -185,6 +185,7 @@ final class NodeStorage: Sendable {
         var options = DataGroupOptions()
         options.defects = configuration.defects
         options.expirySleepMilliseconds = Int64(configuration.expirySleepSeconds) * 1_000
+        options.recordsAllChanges = configuration.changeRecording == .always
         let replica = try DataGroup(
             group: group, node: configuration.node, directory: folders.path(of: group), fileSystem: fileSystem,
             clock: loop.clock, readers: makeReaders(for: loop), options: options,
@@ -224,6 +225,8 @@ final class NodeStorage: Sendable {
         var options = GroupDatabaseOptions()
         options.newestLevel = configuration.newestLevel
         options.historyMilliseconds = UInt64(configuration.historySeconds) * 1_000
+        options.changesKeptMilliseconds = UInt64(configuration.changesKeptSeconds) * 1_000
+        options.changeLogBytesMax = UInt64(configuration.changeLogBytesMax)
         options.cursorSeed = UInt64.random(in: 1 ... .max)
         options.defects = configuration.defects
         options.spill = spill

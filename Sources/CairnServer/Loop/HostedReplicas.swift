@@ -56,6 +56,7 @@ final class HostedReplicas {
         groupsInOrder.removeAll { $0 === replica }
         // Closing the tablet would write what it has in memory while the loop waits.
         replica.advanceDurability()
+        replica.dismissAll()
         retired.append(replica)
         setNeedsFlush()
     }

@@ -33,7 +33,9 @@ extension NodeLoop {
             sessions.collectionUses.note(
                 "\(request.database).\(collection)", .init(specification.kind), microseconds: elapsed / 1_000)
         }
-        guard let interest = shared.profiler.interest(in: request.database, nanoseconds: elapsed),
+        // A change stream waits for as long as its client asks it to, which is not slow.
+        let waits = specification.kind == .getmore && reply["cursor"]?.asDocument?["postBatchResumeToken"] != nil
+        guard let interest = shared.profiler.interest(in: request.database, nanoseconds: waits ? 0 : elapsed),
             !specification.traits.contains(.unprofiled)
         else { return }
         // When everything is slow, asking for plans must not make it slower.

@@ -35,8 +35,9 @@ extension NodeLoop {
             return ["help": .string(BSONString("help for: \(command.name) \(command.help)")), "ok": .double(1)]
         }
         noteSession(of: request.body, by: connection.login.account?.name)
-        // A read outside snapshots is linearizable whatever time it names. Strangers have no routed commands.
-        if command.isRouted {
+        // A read outside snapshots is linearizable whatever time it names. Strangers, who have no routed commands,
+        // do not move the time.
+        if command.isRouted || connection.login.account != nil || shared.users.mode != .require {
             if let time = generic.clusterTime { router?.hear(time) }
             if let time = generic.afterClusterTime { router?.hear(time) }
         }

@@ -59,7 +59,12 @@ struct PipelineAccess {
         case "$listSessions", "$listLocalSessions":
             return !options.says("allUsers") && options["users"] == nil
                 || demand.rights.allow(onCluster: [.listSessions])
-        case "$documents": return true
+        case "$documents", "$changeStreamSplitLargeEvent": return true
+        case "$changeStream":
+            let needed: Actions = [.find, .changeStream]
+            if options.says("allChangesForCluster") { return demand.rights.allow(onAllDatabases: needed) }
+            return collection?.asString == nil
+                ? demand.rights.allow(needed, on: demand.database) : demand.isAllowed(needed, on: collection)
         default: return Self.plainStages.contains(stage) || !Pipeline.builtStages.contains(stage.string)
         }
     }

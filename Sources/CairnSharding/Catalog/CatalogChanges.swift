@@ -12,7 +12,7 @@ extension Router {
     func createCollection(
         _ namespace: Namespace, options: Document = Document(), indexes: [IndexDescriptor] = [],
         placement: CollectionDescriptor.Placement = .spread, chunks: [Chunk]? = nil,
-        state: CatalogEntry.State = .ready, _ context: CommandContext
+        state: CatalogEntry.State = .ready, isCopy: Bool = false, _ context: CommandContext
     ) async throws(QueryError) -> CollectionDescriptor? {
         try await checkCase(ofDatabase: namespace.database, context)
         let id = try await nextCollectionID(context)
@@ -28,6 +28,7 @@ extension Router {
             id: id, uuid: uuid, database: namespace.database, name: namespace.collection, options: options,
             indexes: indexes, placement: placement, isClustered: true,
             chunks: chunks ?? self.chunks(for: placement, of: id, namespace.database, options))
+        descriptor.isCopy = isCopy
         if descriptor.lacksCollatedID, let collation = options["collation"]?.asDocument,
             let version = try await sharedRules(storing: [collation], context)
         {

@@ -112,6 +112,11 @@ enum CatalogCollections {
         id: CollectionID(4), uuid: [UInt8](repeating: 0, count: 15) + [4], database: "config", name: "system.directory",
         placement: .single, chunks: ShardMap.whole(in: .meta))
 
+    /// One document, the last of those that are written only for change streams to hear of (``CatalogEvents``).
+    static let notices = CollectionDescriptor(
+        id: .notices, uuid: [UInt8](repeating: 0, count: 15) + [5], database: "config", name: "system.notices",
+        placement: .single, chunks: ShardMap.whole(in: .meta))
+
     static func descriptor(of namespace: Namespace) -> CollectionDescriptor? {
         guard namespace.database == "config" else { return nil }
         switch namespace.collection {

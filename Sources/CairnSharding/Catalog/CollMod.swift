@@ -2,24 +2,33 @@ import CairnBSON
 import CairnQuery
 
 extension Router {
-    /// `collMod`: validators, the limits of a capped collection, when documents expire, and of one index whether it is
-    /// hidden.
+    /// `collMod`: validators, the limits of a capped collection, when documents expire, whether streams get their
+    /// images, and of one index whether it is hidden.
     func collMod(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
         try refuseCatalogWrite(namespace)
         guard let current = try await catalogued(namespace, fresh: true, command.context) else {
             throw QueryError(.namespaceNotFound, "ns does not exist: \(namespace)")
         }
-        if current.isView { return try await changeView(namespace, command) }
+        let reply =
+            if current.isView { try await changeView(namespace, command) } else { try await modify(namespace, command) }
+        try await announce(modified: current, by: command)
+        return reply
+    }
+
+    private func modify(_ namespace: Namespace, _ command: ClientCommand) async throws(QueryError) -> Document {
         var changes: [(String, Value)] = []
         var indexChange: IndexChange?
         var cappedChanges: CappedChange?
         var expiry: ExpiryChange?
+        var keepsImages: Bool?
         for element in command.body {
             let name = element.name.string
             if ["validator", "validationLevel", "validationAction"].contains(name) {
                 if name != "validator" { try CollectionOptions.checkValidation(name, element.value) }
                 changes.append((name, element.value))
+            } else if name == "changeStreamPreAndPostImages" {
+                keepsImages = try CollectionOptions.keepsImages(element.value)
             } else if name == "cappedSize" || name == "cappedMax" {
                 cappedChanges = try CappedChange(command.body)
             } else if name == "expireAfterSeconds" {
@@ -49,6 +58,8 @@ extension Router {
                 for (name, standard) in [("validationLevel", "strict"), ("validationAction", "error")]
                 where new.options[name] == nil { new.options.set(name, .text(standard)) }
             }
+            if keepsImages == true { new.options.set("changeStreamPreAndPostImages", ["enabled": true]) }
+            if keepsImages == false { new.options.remove("changeStreamPreAndPostImages") }
             try cappedChanges?.apply(to: &new)
             try expiry?.apply(to: &new)
             reply = try indexChange?.apply(to: &new) ?? Document()

@@ -38,9 +38,12 @@ struct CollectionOptions {
                         + "option is specified")
             case "pipeline":
                 throw QueryError(.invalidOptions, "'pipeline' requires 'viewOn' to also be specified")
-            case "changeStreamPreAndPostImages" where element.value.asDocument?.flag("enabled") == false: continue
+            case "changeStreamPreAndPostImages":
+                if try CollectionOptions.keepsImages(element.value) {
+                    options.append(name, ["enabled": true] as Document)
+                }
             case "clusteredIndex": options.append(name, .document(try CollectionOptions.clusteredIndex(element.value)))
-            case "encryptedFields", "changeStreamPreAndPostImages":
+            case "encryptedFields":
                 throw QueryError(
                     .commandNotSupported, "the option '\(name)' of create is not supported by this version of Cairn")
             default:
@@ -152,6 +155,16 @@ struct CollectionOptions {
         guard known.contains(text) else {
             throw QueryError(.badValue, "Enumeration value '\(text)' for field 'create.\(name)' is not a valid value.")
         }
+    }
+}
+
+extension CollectionOptions {
+    /// Reads `changeStreamPreAndPostImages`.
+    static func keepsImages(_ value: Value) throws(QueryError) -> Bool {
+        guard let isEnabled = value.asDocument?["enabled"]?.asBool else {
+            throw QueryError(.missingRequiredField, "changeStreamPreAndPostImages needs {enabled: true or false}")
+        }
+        return isEnabled
     }
 }
 

@@ -70,6 +70,8 @@ extension Router {
                 _ = try await dropCollection(Namespace(trusted: other.database, other.name), context)
             }
         }
+        let origin = Change.Origin(Namespace(trusted: command.database, ""), uuid: nil)
+        try await announce(.dropDatabase, of: origin, for: command.context)
         return ["dropped": .string(BSONString(command.database)), "ok": 1.0]
     }
 

@@ -62,13 +62,18 @@ extension Router {
     }
 
     /// A cursor's first or next batch.
-    static func cursorReply(id: Int64, namespace: String, batch: [Document], isFirst: Bool) -> Document {
+    ///
+    /// - Parameter token: from where a change stream can go on after it.
+    static func cursorReply(
+        id: Int64, namespace: String, batch: [Document], isFirst: Bool, token: Document? = nil
+    ) -> Document {
         var builder = DocumentBuilder()
         builder.reserve(batch.reduce(256) { $0 + $1.byteCount + 8 })
         builder.appendDocument("cursor") { cursor in
             cursor.appendArray(isFirst ? "firstBatch" : "nextBatch") { array in
                 for document in batch { array.append(document) }
             }
+            if let token { cursor.append("postBatchResumeToken", token) }
             cursor.append("id", .int64(id))
             cursor.append("ns", .string(BSONString(namespace)))
         }

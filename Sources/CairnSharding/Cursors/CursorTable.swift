@@ -164,14 +164,16 @@ struct CursorTable {
             ]
             if let account = owner.account { document.append("effectiveUsers", [account.name].value(.user)) }
             if let session = owner.session { document.append("lsid", session) }
+            if let lag = cursor.changes?.lagMilliseconds { document.append("lagMillis", .int64(Int64(clamping: lag))) }
+            let isTailable = cursor.tail != nil || cursor.changes != nil
             document.append(
                 "cursor",
                 [
                     "cursorId": .int64(cursor.id), "createdDate": .date(milliseconds: owner.openedAtMilliseconds),
                     "lastAccessDate": .date(milliseconds: holding.usedAtMilliseconds),
                     "nDocsReturned": .int64(holding.documents), "nBatchesReturned": .int64(holding.batches),
-                    "noCursorTimeout": .bool(owner.neverTimesOut), "tailable": .bool(cursor.tail != nil),
-                    "awaitData": .bool(cursor.tail?.awaitsData == true),
+                    "noCursorTimeout": .bool(owner.neverTimesOut), "tailable": .bool(isTailable),
+                    "awaitData": .bool(cursor.awaitsData),
                     "originatingCommand": .document(owner.command),
                 ])
             return document

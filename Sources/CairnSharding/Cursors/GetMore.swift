@@ -34,9 +34,11 @@ extension Router {
             throw QueryError(.cursorInUse, "cursor id \(id) is already in use")
         }
         let limit = try command.body.count("maxTimeMS")
-        if let tail = cursor.tail, tail.awaitsData {
+        if cursor.awaitsData {
             // Without a limit MongoDB waits for a second.
-            tail.patienceNanoseconds = UInt64(clamping: min(limit ?? 1_000, 86_400_000)) * 1_000_000
+            let patience = UInt64(clamping: min(limit ?? 1_000, 86_400_000)) * 1_000_000
+            cursor.tail?.patienceNanoseconds = patience
+            cursor.changes?.patienceNanoseconds = patience
         } else if let limit, limit > 0, cursor.tail != nil {
             throw QueryError(
                 .badValue, "cannot set maxTimeMS on getMore command for a non-awaitData cursor")
@@ -52,13 +54,16 @@ extension Router {
         } catch {
             _ = cursors.remove(id)
             closeAtGroups(cursor)
-            throw error
+            guard cursor.changes != nil, Self.isResumable(error.code) else { throw error }
+            return Self.errorReply(error).appending("errorLabels", ["ResumableChangeStreamError"])
         }
         cursors.noteBatch(of: id, documents: batch.count, wallMilliseconds: clock.wallMilliseconds)
         // It may have been killed while the groups were asked.
         let isOpen = cursors[id] != nil && cursor.staysOpen(after: batch.count, of: batchSize)
         if !isOpen, cursors.remove(id) != nil { closeAtGroups(cursor) }
-        return try await reply(id: isOpen ? id : 0, namespace: namespace, batch: batch, isFirst: false)
+        return try await reply(
+            id: isOpen ? id : 0, namespace: namespace, batch: batch, isFirst: false,
+            token: cursor.changes?.token.document)
     }
 
     /// `killCursors`.

@@ -91,6 +91,8 @@ final class RouterCursor {
     var usedAt: UInt64
     /// Set when the cursor stays open at the end of a capped collection: it has no streams then.
     var tail: TailReading?
+    /// Likewise for a change stream.
+    var changes: ChangeStream?
     /// How many cursors wait for documents of this one, each for the next.
     var depth = 0
     /// A cursor serves one request at a time.
@@ -122,9 +124,13 @@ final class RouterCursor {
     var isFinished: Bool {
         if heldBack != nil || laidDown != nil { return false }
         if let tail { return tail.isFinished }
+        if let changes { return changes.isFinished }
         if executor != nil { return made.isEmpty && wants == .nothing }
         return remaining == 0 || streams.allSatisfy { $0.isExhausted && $0.buffer.isEmpty }
     }
+
+    /// Whether `getMore` waits for what is to come.
+    var awaitsData: Bool { changes != nil || tail?.awaitsData == true }
 
     /// Whether the client is told that there is more. MongoDB does not look beyond a full batch of a query, so an
     /// empty one may follow, and programs count on that.
@@ -146,6 +152,7 @@ final class RouterCursor {
     /// - Parameter batchSize: at most so many; nil for as many as a reply holds.
     func nextBatch(_ batchSize: Int?, _ context: CommandContext) async throws(QueryError) -> [Document] {
         if let tail { return try await tail.nextBatch(batchSize) }
+        if let changes { return try await changes.nextBatch(batchSize, context) }
         var context = context
         if let transaction { context.transaction = transaction }
         var batch: [Document] = []
@@ -495,21 +502,22 @@ extension Router {
     /// Bytes of documents that are copied where others wait.
     static let bytesCopiedAtOnce = 1 << 20
 
-    /// As ``cursorReply(id:namespace:batch:isFirst:)``, for a batch that may be large.
+    /// As ``cursorReply(id:namespace:batch:isFirst:token:)``, for a batch that may be large.
     func reply(
-        id: Int64, namespace: String, batch: [Document], isFirst: Bool
+        id: Int64, namespace: String, batch: [Document], isFirst: Bool, token: Document? = nil
     ) async throws(QueryError) -> Document {
         guard batch[...].byteCount > Self.bytesCopiedAtOnce else {
-            return Router.cursorReply(id: id, namespace: namespace, batch: batch, isFirst: isFirst)
+            return Router.cursorReply(id: id, namespace: namespace, batch: batch, isFirst: isFirst, token: token)
         }
         return try await apart(.endless) { () throws(QueryError) in
-            Router.cursorReply(id: id, namespace: namespace, batch: batch, isFirst: isFirst)
+            Router.cursorReply(id: id, namespace: namespace, batch: batch, isFirst: isFirst, token: token)
         }
     }
 
     /// Tells the groups that nobody will ask for the rest.
     func closeAtGroups(_ cursor: RouterCursor) {
         for stream in cursor.openStreams { close(stream) }
+        cursor.changes?.close()
     }
 
     func close(_ stream: CursorStream) { caller.close(cursor: stream.cursor, of: stream.group, at: stream.node) }

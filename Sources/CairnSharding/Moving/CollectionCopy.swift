@@ -111,7 +111,7 @@ private final class CollectionCopying {
                 let copy = try await router.createCollection(
                     temporary, options: shape.options, indexes: shape.indexes,
                     placement: shape.isSpread ? .spread : .single, chunks: shape.isSpread ? router.spreadChunks : nil,
-                    state: .filling, context)
+                    state: .filling, isCopy: shape.keepsIdentity, context)
             else { throw QueryError(.namespaceExists, "Collection \(temporary) already exists.") }
             lease.hold(CatalogEntry(copy, state: .filling, since: now))
             try await fill(copy, temporary)
@@ -147,6 +147,7 @@ private final class CollectionCopying {
         var renamed = copy
         renamed.name = source.name
         renamed.epoch += 1
+        renamed.isCopy = false
         renamed.readableSince = router.renamingVersion
         renamed.retriesUntil = now + Self.retriesMilliseconds
         if shape.keepsIdentity { renamed.uuid = source.uuid }

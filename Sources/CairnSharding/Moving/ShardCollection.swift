@@ -27,6 +27,12 @@ extension Router {
                 options: current.options.removing("placement"), indexes: current.indexes, keepsIdentity: true,
                 isSpread: true)
         }
+        if let sharded = try await collection(namespace, step(of: command.context)) {
+            let description: Document = ["shardKey": command.body["key"] ?? .null, "unique": false]
+            try await announce(
+                .shardCollection, of: Change.Origin(sharded), details: ["operationDescription": .document(description)],
+                for: command.context)
+        }
         return ["collectionsharded": .string(BSONString(name)), "ok": 1.0]
     }
 

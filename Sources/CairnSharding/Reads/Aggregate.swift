@@ -33,6 +33,7 @@ extension Router {
             batchSize: try cursorOptions.count("batchSize"), collation: given,
             allowsDiskUse: command.body.flag("allowDiskUse") ?? true)
         let collation = try given.flatMap { (given) throws(QueryError) in try Collation.parse(given) }
+        if StreamOptions.isStream(stages) { return try await watch(command, arguments, collation) }
         let pipeline = try await parse(arguments, collation, context)
         if context.clientsTransaction != nil, pipeline.output != nil || pipeline.report != nil {
             let stage = (pipeline.output == nil ? stages.first : stages.last)?.first?.name.string ?? ""

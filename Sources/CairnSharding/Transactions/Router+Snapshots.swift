@@ -17,7 +17,7 @@ struct ReadConcern {
 
 // Times that clients name, and reads at one of them outside transactions.
 extension Router {
-    /// How long a transaction waits for a new cluster to find its level.
+    /// How long a command waits for a new cluster to find its level.
     private static let levelPatienceNanoseconds: UInt64 = 5_000_000_000
 
     /// The cluster's level, as the router's owner knows it.
@@ -32,20 +32,25 @@ extension Router {
     /// Takes in a client's `$clusterTime`, unless it is too far ahead to be true.
     package func hear(_ time: Timestamp) { caller.hear(Version(time)) }
 
+    /// - Throws: code 115 when the cluster does not rise to that level soon.
+    func require(_ needed: Level, for what: String) async throws(QueryError) {
+        let end = clock.nanoseconds + Self.levelPatienceNanoseconds
+        while level < needed {
+            guard clock.nanoseconds < end else {
+                throw QueryError(
+                    .commandNotSupported,
+                    "\(what) need cluster level \(needed), and this router knows of level \(level): upgrade all nodes, "
+                        + "and leave node.level out")
+            }
+            await sleep(nanoseconds: 20_000_000)
+        }
+    }
+
     /// Sees to it that the snapshot of a command can be had, and is no older than its client wants.
     ///
     /// - Returns: the snapshot, if the client names it.
     func prepareSnapshot(for concern: ReadConcern) async throws(QueryError) -> Version? {
-        let end = clock.nanoseconds + Self.levelPatienceNanoseconds
-        while level < .transactions {
-            guard clock.nanoseconds < end else {
-                throw QueryError(
-                    .commandNotSupported,
-                    "transactions and snapshot reads need cluster level \(Level.transactions), and this router knows of "
-                        + "level \(level): upgrade all nodes, and leave node.level out")
-            }
-            await sleep(nanoseconds: 20_000_000)
-        }
+        if level < .transactions { try await require(.transactions, for: "transactions and snapshot reads") }
         for time in [concern.after, concern.at].compactMap(\.self) where !caller.hear(Version(time)) {
             throw QueryError(
                 .invalidOptions, "the readConcern names a time, \(time.seconds), that is far ahead of this node's clock"

@@ -1,0 +1,59 @@
+import CairnBSON
+
+/// One change of one document, as a group's change log stores it and routers get it.
+///
+/// `{k: kind, c: collection, e: epoch, ns, u: uuid, id, s?: session, n?: number, d?: description, b?: before,
+/// a?: after}`. The name is the one that the group knew then.
+package struct ChangeRecord: OperationBody {
+    package enum Kind: Int32, Sendable {
+        case insert = 1, update, replace, delete
+    }
+
+    package let document: Document
+
+    package init(_ document: Document) { self.document = document }
+
+    /// Leaves out the documents that no stream may ask for.
+    ///
+    /// - Parameter description: of an update; a change without one is a replacement.
+    package init(
+        from old: Document?, to new: Document?, description: Document?, in collection: CollectionDescriptor,
+        by transaction: SessionStamp? = nil
+    ) {
+        let kind: Kind = old == nil ? .insert : new == nil ? .delete : description == nil ? .replace : .update
+        // Routers work out what happened to a collection from its entries before and after.
+        let keepsImages = collection.id == .catalog || collection.keepsImages
+        let (before, after) = (keepsImages ? old : nil, keepsImages || kind != .update ? new : nil)
+        let sizes = (before?.byteCount ?? 0) + (after?.byteCount ?? 0) + (description?.byteCount ?? 0)
+        var builder = DocumentBuilder(capacity: 192 + sizes)
+        builder.append("k", .int32(kind.rawValue))
+        builder.append("c", .int64(Int64(collection.id.rawValue)))
+        builder.append("e", Value(bitsOf: collection.epoch))
+        builder.append("ns", collection.namespace)
+        builder.append("u", .binary(Binary(collection.uuid, subtype: .uuid)))
+        builder.append("id", (new ?? old)?["_id"] ?? .null)
+        if let transaction {
+            let session = [transaction.sessionHigh, transaction.sessionLow].flatMap { word in
+                (0..<8).map { UInt8(truncatingIfNeeded: word >> (56 - 8 * $0)) }
+            }
+            builder.append("s", .binary(Binary(session, subtype: .uuid)))
+            builder.append("n", .int64(transaction.transactionNumber))
+        }
+        if let description { builder.append("d", description) }
+        if let before { builder.append("b", before) }
+        if let after { builder.append("a", after) }
+        document = builder.finish()
+    }
+
+    package var kind: Kind? { Kind(rawValue: Int32(clamping: number("k"))) }
+    package var collection: CollectionID { CollectionID(UInt32(clamping: number("c"))) }
+    package var epoch: UInt64 { unsigned("e") ?? 0 }
+    package var namespace: String { document["ns"]?.stringValue ?? "" }
+    package var uuid: Value? { document["u"] }
+    package var id: Value { document["id"] ?? .null }
+    package var transaction: (session: Value, number: Int64)? { document["s"].map { ($0, number("n")) } }
+    /// MongoDB's `updateDescription`.
+    package var description: Document? { document["d"]?.asDocument }
+    package var before: Document? { document["b"]?.asDocument }
+    package var after: Document? { document["a"]?.asDocument }
+}
