@@ -124,6 +124,7 @@ DEFECTS = [
     ("overlookConflicts", "pause", "bank", "0.1", "transfers keep the sum", {}),
     ("readPastStaged", "pause", "txn", "0.1", "transactions are isolated by snapshots", {}),
     ("skipReadValidation", "pause", "serial", "0.1", "transactions are serializable", {}),
+    ("recordNoTransactions", "pause", "watch", "0.1", "events rebuild their collections", {}),
 ]
 needs_deliberate_bugs = pytest.mark.skipif(
     not os.environ.get("CAIRN_SWIFT_TEST"), reason="scripts/test builds an executable that has deliberate bugs")

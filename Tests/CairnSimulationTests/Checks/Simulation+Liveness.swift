@@ -116,7 +116,10 @@ extension Workload {
         run(operation.command, on: anyNode()) { [unowned self] reply in
             var seen: [Int: Int] = [:]
             let answered = reply.map { operation.note($0, in: self, seen: &seen) } ?? false
-            if !answered { operation.giveUp(in: self) }
+            if !answered {
+                simulation.trace("\(operation.command.body) → \(reply ?? [:])")
+                operation.giveUp(in: self)
+            }
             completion(answered)
         }
     }

@@ -25,6 +25,7 @@ final class Workload {
     /// In some runs there is one more.
     private(set) var large: LargeRequests?
     private(set) var transactions: TransactionClients?
+    private(set) var watchers: Watchers?
 
     var registerHistory = History<Int, RegisterModel>()
     var counterHistory = History<Int, CounterModel>()
@@ -40,6 +41,7 @@ final class Workload {
         clients = (1...count).map { SimulatedClient(number: $0, workload: self) }
         if simulation.sendsLargeRequests { large = LargeRequests(workload: self, seed: simulation.seed) }
         if simulation.plan.transactions { transactions = TransactionClients(workload: self, seed: simulation.seed) }
+        if simulation.plan.streams { watchers = Watchers(workload: self, seed: simulation.seed) }
     }
 
     /// A number that nobody has had.
@@ -55,7 +57,7 @@ final class Workload {
 
     // MARK: Phases
 
-    private var collections: [String] { Self.collections + (transactions == nil ? [] : TransactionClients.collections) }
+    var collections: [String] { Self.collections + (transactions == nil ? [] : TransactionClients.collections) }
 
     func makeCollections() { make(collections[...]) }
 
@@ -68,7 +70,8 @@ final class Workload {
         let index: Document = ["key": ["v": 1], "name": "v_1"]
         repeatUntilOK(["createIndexes": .string(BSONString(Self.registers)), "indexes": [.document(index)]]) {
             [unowned self] in
-            isReady = true
+            guard let watchers else { return isReady = true }
+            watchers.open { [unowned self] in isReady = true }
         }
     }
 
@@ -86,6 +89,7 @@ final class Workload {
         for client in clients { client.pauseAndGoOn() }
         large?.pauseAndGoOn()
         transactions?.begin()
+        watchers?.begin()
         guard simulation.plan.spreads else { return }
         for name in collections {
             simulation.schedule(after: random.next() % simulation.plan.faultNanoseconds) { [unowned self] in

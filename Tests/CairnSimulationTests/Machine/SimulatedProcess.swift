@@ -81,7 +81,7 @@ final class SimulatedProcess {
         router = Router(
             layout: layout, gateway: gateway, clock: clock, options: simulation.routerOptions, random: { random.next() }
         )
-        if simulation.plan.transactions { router.level = .transactions }
+        if let level = simulation.plan.level { router.level = level }
         jointReader = JointReader(
             leaders: router, replicas: self, clock: clock, readers: simulation.plan.defersReads ? readers : nil)
         try hostGroups()
@@ -214,7 +214,7 @@ final class SimulatedProcess {
                     )
                 }
                 group.attach(host)
-                if simulation.plan.transactions { group.clusterLevel = .transactions }
+                if let level = simulation.plan.level { group.clusterLevel = level }
                 groups[description.id] = group
                 groupsInOrder.append(group)
             }
@@ -226,7 +226,7 @@ final class SimulatedProcess {
     private func openGroup(_ group: GroupID) throws -> DataGroup {
         var options = simulation.databaseOptions
         options.cursorSeed = machine.random.next()
-        options.newestLevel = simulation.plan.transactions ? .transactions : machine.newestLevel
+        options.newestLevel = simulation.plan.level ?? machine.newestLevel
         let (disk, background, engineOptions) = (machine.disk, background, simulation.engineOptions)
         return try DataGroup(
             group: group, node: node, directory: folders.path(of: group), fileSystem: disk, clock: clock,
@@ -288,6 +288,7 @@ final class SimulatedProcess {
         simulation.trace("\(node) gives up \(group)")
         guard let replica = groups.removeValue(forKey: group) else { return }
         groupsInOrder.removeAll { $0 === replica }
+        replica.dismissAll()
         retired.append(replica)
     }
 

@@ -1,3 +1,4 @@
+import CairnProtocol
 import CairnTestSupport
 
 /// What a run does. Each run draws its own, so that faults meet in all combinations and most runs are not drowned in them.
@@ -44,6 +45,11 @@ struct Plan {
     var upgrades = false
     /// Whether there are clients of transactions too. Not drawn.
     var transactions = false
+    /// Whether change streams are watched too. Not drawn.
+    var streams = false
+
+    /// The level at which the cluster is from its start; nil where nodes find it.
+    var level: Level? { streams ? .changeStreams : transactions ? .transactions : nil }
 
     init() {}
 

@@ -101,6 +101,7 @@ final class Simulation {
         routerOptions.transactionNanoseconds = 600_000_000
         databaseOptions.routerSilenceMillisecondsMax = 600
         if seed % 3 == 0 { databaseOptions.transactionPartWrites = 2 }
+        if seed % 2 == 0 { routerOptions.sharedChangeBytes = 4 << 10 }
         engineOptions.memtableBytesMax = 32 << 10
         engineOptions.blockBytes = 1 << 10
         engineOptions.wal = plan.tabletsHaveWAL ? .enabled : .disabled
@@ -181,6 +182,7 @@ final class Simulation {
         if violation == nil { strike() }
         if violation == nil { mend() }
         if violation == nil, plan.upgrades { checkUpgraded() }
+        if violation == nil { workload.watchers?.verify() }
         if violation == nil { verify() }
         for machine in machines { machine.kill() }
         return violation

@@ -2,4 +2,4 @@
 
 from faults.workloads import (  # noqa: F401
     banks, bulks, counters, cursors, indexed, large_requests, lists, queues, registers, retries, sets, swift_client,
-    transactions, uniques)
+    transactions, uniques, watchers)
