@@ -17,7 +17,7 @@ install_packages() {
     bench-documents) wanted+=(python3 python3-venv postgresql) ;;
     bench-transactions) wanted+=(python3 postgresql etcd-server nghttp2-client) ;;
     bench-storage) wanted+=(python3 rocksdb-tools) ;;
-    bench-groups | bench-growth | bench-background | bench-security) wanted+=(python3 python3-venv) ;;
+    bench-groups | bench-growth | bench-background | bench-security | bench-streams) wanted+=(python3 python3-venv) ;;
     faults)
         wanted+=(python3 python3-venv)
         # For the faults that only root can have.
