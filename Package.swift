@@ -200,7 +200,9 @@ let package = Package(
         // after a change of one that it has by way of another.
         .target(
             name: "CairnTestSupport",
-            dependencies: ["CairnIdentifiers", .product(name: "HeapModule", package: "swift-collections")],
+            dependencies: [
+                "CairnBSON", "CairnIdentifiers", .product(name: "HeapModule", package: "swift-collections"),
+            ],
             path: "Tests/CairnTestSupport", swiftSettings: testSettings),
         .target(
             name: "CairnSimulator", dependencies: ["CairnFiles", "CairnTestSupport"], path: "Tests/CairnSimulator",
