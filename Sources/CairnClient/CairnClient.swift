@@ -215,6 +215,7 @@ actor RoutingCore {
         self.layout = layout
         router = Router(layout: layout, gateway: gateway, clock: clock) { UInt64.random(in: 0 ... .max) }
         router?.level = level ?? .first
+        router?.askForLevel = { [weak self] in await self?.askForLevel() }
         seconds = eventLoop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { [weak self] _ in
             self?.assumeIsolated { $0.everySecond() }
         }
@@ -223,7 +224,8 @@ actor RoutingCore {
     private func everySecond() {
         router?.tick()
         secondsUntilLook -= 1
-        if secondsUntilLook <= 0, running > 0 { look() }
+        // A client with short and rare commands is hardly ever at work just now, and has to hear of a new level too.
+        if secondsUntilLook <= 0, running > 0 || isBelowNewestLevel { look() }
         guard running > 0, !isWatching else { return }
         isWatching = true
         running += 1
@@ -244,15 +246,21 @@ actor RoutingCore {
                 layout = newest
                 router?.adopt(newest)
             }
-            if level ?? .first < Level.known.upperBound,
-                let risen = await ClusterDiscovery.level(of: known, credentials: credentials, on: eventLoop)
-            {
-                router?.level = risen
-            }
+            if isBelowNewestLevel { await askForLevel() }
             secondsUntilLook = Self.secondsBetweenLooks
             nextLookAt = clock.nanoseconds + Self.nanosecondsBetweenLooks
             ended()
         }
+    }
+
+    private var isBelowNewestLevel: Bool { level.map { $0 < Level.known.upperBound } ?? false }
+
+    private func askForLevel() async {
+        guard let layout, let told = await ClusterDiscovery.level(of: layout, credentials: credentials, on: eventLoop),
+            let router
+        else { return }
+        // Answers may overtake each other.
+        router.level = max(router.level, told)
     }
 
     func run(

@@ -28,6 +28,9 @@ public final class Router {
     /// What is known to the node that this router serves, if it serves one.
     public weak var reports: (any NodeReports)?
 
+    /// Brings ``level`` up to date, for an owner that is not told when it rises.
+    package var askForLevel: (() async -> Void)?
+
     var shardMap = ShardMap()
     var cursors = CursorTable()
     /// The last transaction of each session.

@@ -66,14 +66,6 @@ private struct Stone: Codable, Equatable, Sendable {
 
     @Test func changesComeTypedAndGoOnFromATokenUntilTheirCollectionIsDropped() async throws {
         try await withNode { address in
-            // A new node finds its level within a second or so, and a client asks for it only every few.
-            for _ in 0..<600 {
-                let early = try await CairnClient.connect(to: address)
-                let level = try await early.run(["cairnLayout": 1], in: "admin")["level"]?.int64Exactly
-                await early.close()
-                if level ?? 0 >= 4 { break }
-                try await Task.sleep(for: .milliseconds(100))
-            }
             let client = try await CairnClient.connect(to: address)
             let stones = client.database("hill").collection("stones", of: Stone.self)
             let changes = try await stones.changes(ChangeOptions(fullDocument: .updateLookup)).opened()

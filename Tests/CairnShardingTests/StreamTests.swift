@@ -53,6 +53,16 @@ import Testing
 
     private var recordings: Int { (1...3).reduce(0) { $0 + cluster.group($1).replica.database.recordingCount } }
 
+    @Test func aClientsRouterThatHasMissedTheRiseOfTheLevelAsksBeforeItRefusesOrKeepsSilent() async throws {
+        for router in cluster.routers {
+            router.level = .first
+            router.askForLevel = { [unowned router] in router.level = .changeStreams }
+        }
+        let stream = try await open(1)
+        _ = try await cluster.run(["dropDatabase": 1], router: 1)
+        #expect(try await events(stream.more) == ["drop c", "dropDatabase ", "invalidate "])
+    }
+
     @Test(arguments: [["drop": "c"], ["renameCollection": "test.c", "to": "test.d"]] as [Document])
     func C28_whatIsWrittenBeforeGroupsHearOfTheCatalogsChangeFollowsTheCatalog(change: Document) async throws {
         _ = try await cluster.run(["insert": "c", "documents": [["_id": 1]]], router: 1)

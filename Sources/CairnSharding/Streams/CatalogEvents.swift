@@ -123,7 +123,7 @@ extension Router {
     func announce(
         _ kind: Change.Kind, of origin: Change.Origin, details: Document = [:], for command: CommandContext
     ) async throws(QueryError) {
-        guard level >= .changeStreams else { return }
+        guard await isAt(.changeStreams) else { return }
         // The number makes it differ from the last one.
         var notice = origin.names.appending("number", .int64(Int64(bitPattern: random())))
             .appending("kind", .text(kind.rawValue)).appending("details", .document(details))

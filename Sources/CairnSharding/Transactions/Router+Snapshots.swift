@@ -35,15 +35,21 @@ extension Router {
     /// - Throws: code 115 when the cluster does not rise to that level soon.
     func require(_ needed: Level, for what: String) async throws(QueryError) {
         let end = clock.nanoseconds + Self.levelPatienceNanoseconds
-        while level < needed {
+        while await !isAt(needed) {
             guard clock.nanoseconds < end else {
                 throw QueryError(
                     .commandNotSupported,
                     "\(what) need cluster level \(needed), and this router knows of level \(level): upgrade all nodes, "
                         + "and leave node.level out")
             }
-            await sleep(nanoseconds: 20_000_000)
+            await sleep(nanoseconds: askForLevel == nil ? 20_000_000 : 200_000_000)
         }
+    }
+
+    /// Whether the cluster has that level by now.
+    func isAt(_ needed: Level) async -> Bool {
+        if level < needed { await askForLevel?() }
+        return level >= needed
     }
 
     /// Sees to it that the snapshot of a command can be had, and is no older than its client wants.
