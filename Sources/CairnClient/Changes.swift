@@ -85,7 +85,7 @@ public struct ChangeOptions: Sendable {
     public var fullDocument: FullDocument?
     public var fullDocumentBeforeChange: BeforeChange?
     public var showsExpandedEvents: Bool
-    /// Where it begins when there is no token; nil for now.
+    /// Where it begins when there is no token; nil for the present.
     public var startTime: Timestamp?
     /// For how long it tries to go on while the cluster is out of reach.
     public var patience: Duration

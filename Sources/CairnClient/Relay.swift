@@ -30,7 +30,7 @@ actor Relay {
         self.eventLoop = eventLoop
     }
 
-    /// The node that it keeps to for now.
+    /// The node that it keeps to, until that one fails.
     func usual(of nodes: [String]) -> String { nodes.isEmpty ? "" : nodes[place % nodes.count] }
 
     /// - Parameters:

@@ -30,6 +30,11 @@ extension DataGroup {
             var plain = request
             plain.body = request.body.removing("reader")
             awaitEvents(plain, for: reader, until: clock.nanoseconds + Self.eventsPatienceNanoseconds, completion)
+        } else if request.operation == .events, case .none(_)? = consensus?.room(for: group) {
+            // To resolve a later version takes a log entry every few seconds. Its reader asks until there is room.
+            var plain = request
+            plain.body = request.body.removing("through")
+            carryOut(plain, completion: completion)
         } else {
             return false
         }

@@ -83,6 +83,60 @@ class SmallDisks(Cluster):
         super().remove()
 
 
+def test_A41_C28_a_stream_has_each_write_that_full_disks_took_and_none_that_they_refused():
+    cluster = SmallDisks()
+    try:
+        cluster.up()
+        hill = cluster.client().hill
+        hill.command("create", "stones", placement="spread")
+        pids = [(data(cluster, n).parent / "pid").read_text() for n in (1, 2, 3)]
+        stream, seen = hill.stones.watch([{"$match": {"documentKey._id": {"$type": "number"}}}]), []
+
+        def has(count):
+            while event := stream.try_next():
+                seen.append((event["operationType"], event["documentKey"]["_id"]))
+            return len(seen) >= count
+
+        def fill(free, state):
+            for number in (1, 2, 3):
+                cluster.leave_free(number, free)
+            wait(f"all are {state}", lambda: all(cluster.space(n) == state for n in (1, 2, 3)))
+            time.sleep(2)
+
+        def is_refused(write, document):
+            with pytest.raises(OperationFailure) as refused:
+                write(document)
+            return refused.value.code == 14031
+
+        hill.stones.insert_many([{"_id": 1}, {"_id": 2}])
+        fill(24 * MIB, "low")
+        assert is_refused(hill.stones.insert_one, {"_id": 3})
+        hill.stones.delete_one({"_id": 1})
+        wait("the deletion is told", lambda: has(3))
+        fill(0, "exhausted")
+        assert is_refused(hill.stones.delete_one, {"_id": 2})
+
+        def entries():
+            statuses = [cluster.status(n) for n in (1, 2, 3)]
+            return {group: max(status[group]["appliedIndex"] for status in statuses) for group in statuses[0]}
+
+        # For longer than a promised version lasts, the stream waits and writes nothing.
+        before, end = entries(), time.monotonic() + 7
+        while time.monotonic() < end:
+            assert not has(4)
+        assert entries() == before
+
+        for number in (1, 2, 3):
+            cluster.make_room(number)
+        cluster.wait_for_room(hill.stones)
+        hill.stones.insert_one({"_id": 4})
+        wait("the stream goes on", lambda: has(4))
+        assert sorted(seen[:2]) == [("insert", 1), ("insert", 2)] and seen[2:] == [("delete", 1), ("insert", 4)]
+        assert pids == [(data(cluster, n).parent / "pid").read_text() for n in (1, 2, 3)]
+    finally:
+        cluster.remove()
+
+
 def test_A41_full_disks_make_nodes_read_only_until_there_is_room_and_nothing_is_lost():
     cluster = SmallDisks()
     try:

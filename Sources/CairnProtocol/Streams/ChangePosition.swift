@@ -1,7 +1,7 @@
 /// A place in the one order of all changes of a cluster. It names no node and no term, so it outlives both.
 ///
 /// ```
-/// version u64 ‖ 0 ‖ group u32 ‖ ordinal u32                                     written by that version's log entry
+/// version u64 ‖ 0 ‖ group u32 ‖ ordinal u32                                     by that version's log entry
 /// version u64 ‖ 1 ‖ session 16 bytes ‖ number u64 ‖ group u32 ‖ ordinal u32     by a staged transaction
 /// version u64 ‖ 2 ‖ group u32 ‖ collection u32 ‖ 24 bytes for the document      found in the tablet's history
 /// version u64 ‖ 255                                                             after all changes of that version

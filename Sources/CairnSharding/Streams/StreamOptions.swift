@@ -18,7 +18,7 @@ struct StreamOptions: Sendable {
     /// What its cursor is known by.
     let namespace: String
     private(set) var shape = Shape()
-    /// Nil for now.
+    /// Nil when it begins at the present.
     private(set) var start: ResumeToken?
     private(set) var stages: [Document]
     private(set) var splitsLargeEvents = false
