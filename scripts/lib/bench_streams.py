@@ -5,48 +5,19 @@ import contextlib
 import os
 import pathlib
 import selectors
-import signal
-import socket
 import statistics
-import struct
 import sys
-import tempfile
 import threading
 import time
 from typing import Any
 
-import bson
-from bson.raw_bson import DEFAULT_RAW_BSON_OPTIONS, RawBSONDocument
-from peers import Cairn
+from bare_client import Connection
+from peers import Cairn, bench_folder
 from report import geomean, machine, print_json, print_table
 
 WATCHERS = 1000
 WRITES_A_SECOND = 1000
 Row = tuple[str, str, float, float | None, bool]
-
-
-class Connection:
-    """A driver's work would take more of the shared processors than the nodes' does."""
-
-    def __init__(self, port: int, database: str) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", port))
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.database = database
-
-    def message(self, command: dict[str, Any]) -> bytes:
-        body = bson.encode({**command, "$db": self.database})
-        return struct.pack("<iiiiIB", len(body) + 21, 1, 0, 2013, 0, 0) + body
-
-    def receive(self) -> bytes:
-        (size,) = struct.unpack("<i", self.socket.recv(4, socket.MSG_WAITALL))
-        return self.socket.recv(size - 4, socket.MSG_WAITALL)[17:]
-
-    def ask(self, command: dict[str, Any]) -> RawBSONDocument:
-        self.socket.sendall(self.message(command))
-        reply = RawBSONDocument(self.receive(), DEFAULT_RAW_BSON_OPTIONS)
-        if not reply["ok"]:
-            sys.exit(f"{next(iter(command))}: {reply['errmsg']}")
-        return reply
 
 
 class Stream(Connection):
@@ -97,6 +68,18 @@ def delays(port: int, placement: str, count: int) -> list[float]:
         writer.receive()
     stream.close()
     return sorted(found)
+
+
+def commit_delay(port: int, count: int) -> float:
+    """The median time of the same write to its answer, where nobody watches."""
+    writer, found = Connection(port, "streams"), []
+    for number in range(count):
+        statement = {"q": {"_id": 1}, "u": {"$set": {"n": number}}, "upsert": True}
+        time.sleep(0.002)
+        began = time.perf_counter()
+        writer.ask({"update": "unwatched", "updates": [statement]})
+        found.append((time.perf_counter() - began) * 1e3)
+    return statistics.median(found)
 
 
 def share_when_watched(
@@ -208,6 +191,7 @@ def resume_seconds(port: int, count: int) -> float:
 
 def measure(plain: Cairn, watched: Cairn, rounds: int, seconds: int) -> list[Row]:
     """Name, unit, figure, bound, and whether more is better."""
+    commit = commit_delay(watched.port, 400 * seconds)
     one, six = (
         delays(watched.port, placement, 400 * seconds)
         for placement in ("single", "spread")
@@ -215,6 +199,7 @@ def measure(plain: Cairn, watched: Cairn, rounds: int, seconds: int) -> list[Row
     share = share_when_watched(plain, watched, rounds, seconds)
     alone = cores(plain, 0, 2 * seconds)
     return [
+        ("from write to its answer, unwatched: p50", "ms", commit, None, False),
         ("from write to event, one group: p50", "ms", statistics.median(one), 2, False),
         (
             "from write to event, one group: p99",
@@ -255,24 +240,13 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, help="of the watched inserts (default 9)")
     given = parser.parse_args()
     rounds, seconds = given.rounds or (5 if given.quick else 9), 2 if given.quick else 4
-    # SIGTERM ends the servers like an error does.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    parent = pathlib.Path(
-        os.environ.get("CAIRN_BENCH_DIR", given.root / ".cairn-bench")
-    )
-    parent.mkdir(parents=True, exist_ok=True)
-    with contextlib.ExitStack() as stack:
-        folder = pathlib.Path(
-            stack.enter_context(tempfile.TemporaryDirectory(dir=parent))
-        )
+    with bench_folder(given.root) as folder, contextlib.ExitStack() as stack:
         clusters = []
         for name in ("plain", "watched"):
             clusters.append(Cairn(given.root, folder, name))
             stack.callback(clusters[-1].stop)
             clusters[-1].start()
         figures = measure(clusters[0], clusters[1], rounds, seconds)
-    with contextlib.suppress(OSError):
-        parent.rmdir()
     rows = [
         {
             "row": name,

@@ -3,18 +3,15 @@
 import argparse
 import contextlib
 import json
-import os
 import pathlib
 import re
-import signal
 import statistics
 import subprocess
 import sys
-import tempfile
 from collections.abc import Callable
 from typing import Any
 
-from peers import Cairn, Etcd, PostgreSQL
+from peers import Cairn, Etcd, PostgreSQL, bench_folder
 from report import geomean, machine, print_json, print_table
 
 ACCOUNTS_OF_BRANCH = 100_000
@@ -160,18 +157,7 @@ def main() -> None:
         2 if given.quick else 5,
         20,
     )
-    # SIGTERM ends the servers like an error does.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    parent = pathlib.Path(
-        os.environ.get("CAIRN_BENCH_DIR", given.root / ".cairn-bench")
-    )
-    parent.mkdir(parents=True, exist_ok=True)
-    with contextlib.ExitStack() as stack:
-        folder = pathlib.Path(
-            stack.enter_context(tempfile.TemporaryDirectory(dir=parent))
-        )
-        # PostgreSQL has a user of its own.
-        folder.chmod(0o755)
+    with bench_folder(given.root) as folder, contextlib.ExitStack() as stack:
         systems = (
             Cairn(given.root, folder),
             PostgreSQL(given.root, folder),
@@ -181,8 +167,6 @@ def main() -> None:
             stack.callback(system.stop)
             system.start()
         rows = measure(Loads(*systems, scale, seconds), rounds)
-    with contextlib.suppress(OSError):
-        parent.rmdir()
     print(
         f"\n{machine()}; three nodes each; scale {scale}; medians of {rounds} rounds of {seconds} s\n"
     )

@@ -1,5 +1,6 @@
 """Three-node clusters of Cairn, etcd and PostgreSQL on this machine: how each is started, loaded, watched and ended."""
 
+import contextlib
 import dataclasses
 import json
 import os
@@ -7,9 +8,12 @@ import pathlib
 import pwd
 import random
 import re
+import signal
 import socket
 import struct
 import subprocess
+import sys
+import tempfile
 import time
 import urllib.request
 
@@ -30,6 +34,21 @@ def free_ports(count):
             return base
         except OSError:
             continue
+
+
+@contextlib.contextmanager
+def bench_folder(root):
+    """A folder for the servers' data, which is removed at the end."""
+    # SIGTERM ends the servers like an error does.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    parent = pathlib.Path(os.environ.get("CAIRN_BENCH_DIR", root / ".cairn-bench"))
+    parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=parent) as name:
+        # PostgreSQL has a user of its own.
+        os.chmod(name, 0o755)
+        yield pathlib.Path(name)
+    with contextlib.suppress(OSError):
+        parent.rmdir()
 
 
 def wait_for(what, seconds, check):
