@@ -356,6 +356,9 @@ final class RouterCursor {
             case .failure(.error(let error)):
                 throw error
             case .failure:
+                if let limit = context.limit, router.clock.nanoseconds >= limit {
+                    throw QueryError(.maxTimeMSExpired, "operation exceeded time limit")
+                }
                 // A cursor dies with the replica that held it. To end early would pass for the end of the data.
                 throw QueryError(
                     .cursorNotFound,
