@@ -355,6 +355,44 @@ def test_of_two_that_make_one_collection_the_second_tries_again(db, begin):
     assert list(db.c.find()) == [{"_id": 1}]
 
 
+def test_a_collection_that_was_missing_does_not_come_halfway(db, begin):
+    db.other.insert_one({"_id": 1, "n": 0})
+    reader, writer = begin(), begin()
+    assert db.c.find_one(session=reader) is None
+    db.c.insert_one({"_id": 1, "n": 1}, session=writer)
+    add(db.other, 1, writer)
+    writer.commit_transaction()
+    assert failure(total, db.other, reader) == (246, True)
+
+
+def test_a_collection_that_is_dropped_is_not_taken_for_empty(db, begin):
+    db.c.insert_one({"_id": 1, "n": 1})
+    db.other.insert_one({"_id": 1, "n": 1})
+    session = begin()
+    assert total(db.other, session) == 1
+    db.c.drop()
+    assert failure(total, db.c, session) == (246, True)
+
+
+@pytest.mark.parametrize("is_made", [False, True])
+def test_write_skew_over_a_missing_collection_is_forbidden_on_request(
+    db, begin, is_made
+):
+    db.other.insert_one({"_id": 1, "n": 0})
+    first, second = begin("linearizable"), begin("linearizable")
+    assert total(db.c, first) == total(db.other, second) == 0
+    add(db.other, 1, first)
+    if is_made:
+        db.c.insert_one({"_id": 1, "n": 1}, session=second)
+        second.commit_transaction()
+        # The read waits until the commit is finished, and holds nothing any more.
+        assert total(db.c) == 1
+        assert failure(first.commit_transaction) == (112, True)
+    else:
+        first.commit_transaction()
+    assert total(db.c) + total(db.other) == 1
+
+
 CHANGES = {
     "drop": lambda db: db.c.drop(),
     "rename": lambda db: db.c.rename("d"),

@@ -35,6 +35,9 @@ extension Router {
             transaction.state.transientFailure = .snapshotUnavailable(namespace.description)
             throw .snapshotUnavailable(namespace.description)
         }
+        if found == nil, let transaction = context.transaction, !transaction.state.missing.contains(namespace) {
+            transaction.state.missing.append(namespace)
+        }
         return found
     }
 

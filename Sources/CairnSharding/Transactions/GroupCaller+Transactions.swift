@@ -7,7 +7,7 @@ extension GroupCaller {
     func ask(_ questions: [Question], in transaction: RouterTransaction, _ context: CommandContext) async -> [Answer] {
         var plain = context
         plain.transaction = nil
-        // The catalog is read as it is now; `Router.catalogued` sees to it that this does no harm.
+        // The catalog is read as it is now; `Router.catalogued` and `confirmMissing` see to it that this does no harm.
         let places = questions.indices.filter {
             questions[$0].request.operation.isStatement && questions[$0].group != .meta
         }

@@ -89,11 +89,14 @@ extension Router {
             // The number is the transaction's. Each write gets one of the router's, as if its client had given none.
             statement.session = nil
             reply = await carryOut(statement, in: transaction)
+            if let cursor = reply["cursor"]?.asDocument?["id"]?.int64Exactly, cursor != 0, command.name != "getMore" {
+                transaction.state.cursors.append(cursor)
+            }
+            if !transaction.state.missing.isEmpty, reply["ok"]?.isTruthy == true, transaction.isOpen {
+                try await confirmMissing(in: transaction)
+            }
         } catch {
             reply = Router.errorReply(error)
-        }
-        if let cursor = reply["cursor"]?.asDocument?["id"]?.int64Exactly, cursor != 0, command.name != "getMore" {
-            transaction.state.cursors.append(cursor)
         }
         let hasFailed =
             reply["ok"]?.isTruthy != true || reply["writeErrors"] != nil || reply["nErrors"]?.isTruthy == true
@@ -189,6 +192,26 @@ extension Router {
         }
         created.append(descriptor)
         transaction.state.created = created
+    }
+
+    /// That a collection is not there is something that a transaction has read, and no group of it knows. So the
+    /// catalog is read once more at the snapshot, and validates that read with a serializable commit.
+    ///
+    /// - Throws: code 246 when the snapshot has the collection.
+    private func confirmMissing(in transaction: RouterTransaction) async throws(QueryError) {
+        let missing = transaction.state.missing
+        // The snapshot is left to a group that has data, which knows best how new it has to be.
+        guard transaction.state.snapshot != nil || missing.count > Self.createdMax else { return }
+        transaction.state.missing = []
+        let catalog = CatalogCollections.collections
+        for namespace in missing {
+            let body = FindBody(filter: ["ns": .text(namespace.description)], first: 1).document
+            let request = GroupRequest(.find, collection: catalog.id, epoch: catalog.epoch, body: body)
+            let answer = await caller.ask([Question(.meta, request, catalog)], marking: [0], as: transaction, ownStep)
+            if let entry = try answer[0].result.reply().documents.first, try CatalogEntry(entry).state != .dropping {
+                throw .snapshotUnavailable(namespace.description)
+            }
+        }
     }
 
     // MARK: - Aborts

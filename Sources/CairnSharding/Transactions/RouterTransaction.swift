@@ -23,6 +23,8 @@ final class RouterTransaction: Sendable {
         var hasWrites = false
         /// The collections that groups have answered it about.
         var collections: [Namespace: CollectionID] = [:]
+        /// Names that had no collection when it asked, until the catalog has said the same of its snapshot.
+        var missing: [Namespace] = []
         /// Those that it has made. The catalog gets them with the commit.
         var created: [CollectionDescriptor] = []
         var cursors: [Int64] = []
@@ -72,8 +74,7 @@ final class RouterTransaction: Sendable {
     func mark(for group: GroupID) -> TransactionMark {
         let state = state
         return TransactionMark(
-            id, snapshot: state.snapshot, workspace: state.workspaces[group] ?? 0,
-            isSerializable: isSerializable && group != .meta)
+            id, snapshot: state.snapshot, workspace: state.workspaces[group] ?? 0, isSerializable: isSerializable)
     }
 
     /// What a command is told that comes when it is not open any more.
@@ -113,6 +114,6 @@ extension QueryError {
     static func snapshotUnavailable(_ namespace: String) -> QueryError {
         QueryError(
             .snapshotUnavailable,
-            "\(namespace) was dropped, renamed or replaced after the snapshot was taken; try again with a newer one")
+            "\(namespace) was made, dropped, renamed or replaced meanwhile; try again with a newer snapshot")
     }
 }
