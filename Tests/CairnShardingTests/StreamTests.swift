@@ -47,6 +47,7 @@ import Testing
             found += batch.compactMap(\.asDocument).map {
                 "\($0["operationType"]!.stringValue!) \($0["ns"]?.asDocument?["coll"]?.stringValue ?? "")"
             }
+            if found.last == "invalidate " { break }
         }
         return found
     }

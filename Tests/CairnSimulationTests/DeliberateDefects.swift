@@ -12,10 +12,12 @@ struct DeliberateDefectsInNodes {
         .applyAgainAfterRestart, .answerBeforeCommit, .repeatRetriedWrite, .keepSessionsInMemory, .leaveOldIndexEntries,
     ]
 
+    private static let known: [String: UInt64] = [
+        "voteWithoutPersisting": 37, "acknowledgeUnsyncedAppend": 23, "purgeBeyondDurable": 52, "shareWhileBehind": 201,
+    ]
+
     @Test(arguments: DefectHunt.chosen(from: defects)) func isFound(defect: Defect) {
-        let found = DefectHunt(
-            "nodes", seedsMax: 600, known: ["acknowledgeUnsyncedAppend": 185, "purgeBeyondDurable": 80]
-        ).hunt(defect.rawValue) { seed in
+        let found = DefectHunt("nodes", seedsMax: 600, known: Self.known).hunt(defect.rawValue) { seed in
             Simulation(seed: seed, defects: Defects(defect)).run()
         }
         #expect(found != nil, "no seed finds \(defect)")

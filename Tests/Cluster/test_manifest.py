@@ -22,7 +22,10 @@ TOOLCHAIN = {
     "Musl",
     "Synchronization",
     "Testing",
+    "_FoundationICU",
 }
+# What comes with a product of another package.
+BROUGHT = {"NIOCore": ["NIOConcurrencyHelpers"]}
 
 
 def test_each_target_depends_on_what_it_imports(tmp_path):
@@ -31,7 +34,7 @@ def test_each_target_depends_on_what_it_imports(tmp_path):
     targets = {target["name"]: target for target in json.loads(manifest)["targets"]}
 
     def built_before(name):
-        found = {name}
+        found = {name, *BROUGHT.get(name, [])}
         for dependency in targets.get(name, {}).get("dependencies", []):
             (details,) = dependency.values()
             found |= built_before(details[0])
