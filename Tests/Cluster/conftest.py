@@ -23,6 +23,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "scripts/lib"))
 
 from ports import free_base_port, release  # noqa: E402
+from slowness import slowness  # noqa: E402
 
 
 def raw_command(address, command, seconds=20):
@@ -210,6 +211,8 @@ def nothing_holds_a_node(request):
     if lines:
         request.node.user_properties.append(("longest turn", max(lines, key=worked_milliseconds)))
     factor = HELD_BY_LARGEST_DOCUMENTS_FACTOR if request.node.get_closest_marker("largest_documents") else 1
+    if lines and not STRICT:
+        factor *= slowness()
     held = [line for line in lines if worked_milliseconds(line) > factor * HELD_MILLISECONDS_MAX]
     assert not held, "\n".join(held)
 

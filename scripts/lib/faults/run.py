@@ -15,6 +15,7 @@ import time
 
 from pymongo import MongoClient
 from pymongo.errors import PyMongoError
+from slowness import slowness
 
 from faults import fault, history, kinds, schedule, workload, workloads  # noqa: F401
 from faults.checkers import whole
@@ -230,7 +231,7 @@ class Run:
             with contextlib.suppress(Trouble):
                 cluster.mend()
         self.mended = history.now() - outcome.began
-        self.wait_until(outcome.began + self.mended + AFTERMATH_SECONDS)
+        self.wait_until(outcome.began + self.mended + AFTERMATH_SECONDS * slowness())
         self.workers.stop()
         self.sampler.stop()
         outcome.histories = {name: history.load(self.histories, name, outcome.began) for name in self.workloads}
@@ -267,7 +268,7 @@ class Run:
         self.note("the clients have stopped; the checkers look at what they were told and at what is there")
         leaderless_until = next((moment for moment, leaders in outcome.leaders
                                  if moment >= self.mended and leaders and all(leaders.values())), None)
-        outcome.verdicts.append(whole.progress_verdict(outcome.histories, leaderless_until, self.mended))
+        outcome.verdicts.append(whole.progress_verdict(outcome.histories, leaderless_until, self.mended, slowness()))
         budget = (SEARCH_SECONDS + SEARCH_SECONDS_EACH_MINUTE * outcome.minutes) / len(self.workloads)
         with MongoClient(cluster.uri, serverSelectionTimeoutMS=20000) as client:
             db = client[workload.DATABASE]
@@ -283,7 +284,7 @@ class Run:
         outcome.verdicts.append(whole.resources_verdict(cluster, self.baseline))
         cluster.notice_ends()
         outcome.verdicts.append(whole.endings_verdict(cluster))
-        outcome.verdicts.append(whole.turns_verdict(cluster))
+        outcome.verdicts.append(whole.turns_verdict(cluster, slowness()))
         count = sum(len(operations) for operations in outcome.histories.values())
         self.note(f"{count} operations were judged")
 

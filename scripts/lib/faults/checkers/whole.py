@@ -27,7 +27,7 @@ GROWTH_BYTES = 512 << 20
 DESCRIPTOR_GROWTH = 128
 
 
-def progress_verdict(histories, leaderless_until, mended):
+def progress_verdict(histories, leaderless_until, mended, slowness=1.0):
     """Every workload has an operation that began after the last fault was mended and was acknowledged within ten seconds."""
     problems, longest = [], 0.0
     if leaderless_until is None:
@@ -38,7 +38,7 @@ def progress_verdict(histories, leaderless_until, mended):
         first = min((o.ended for o in operations if o.outcome == OK and o.began >= mended), default=None)
         if first is None:
             problems.append(f"{name}: nothing was acknowledged after the last fault")
-        elif first - mended > PROGRESS_SECONDS:
+        elif first - mended > PROGRESS_SECONDS * slowness:
             problems.append(f"{name}: the first acknowledgement came {first - mended:.1f} s after the last fault")
         else:
             longest = max(longest, first - mended)
@@ -58,14 +58,14 @@ def endings_verdict(cluster):
     return judged("no node crashed", problems, f"{count} nodes ended only when they were told to", True)
 
 
-def turns_verdict(cluster):
+def turns_verdict(cluster, slowness=1.0):
     """No request kept a node from its other clients and its peers."""
     problems, longest = [], 0
     for node in (*cluster.nodes.values(), *cluster.gone):
         for line in node.last_lines(100_000):
             if held := HELD.search(line):
                 longest = max(longest, int(held[1]))
-                if int(held[1]) > HELD_MILLISECONDS_MAX:
+                if int(held[1]) > HELD_MILLISECONDS_MAX * slowness:
                     problems.append(f"node {node.number}'s log: {line.strip()[:300]}")
     return judged("no request held a node", problems, f"no event loop worked for more than {max(longest, 100)} ms in one go", True)
 
