@@ -4,6 +4,7 @@ Two runs of one build differ by several percent in time, and by far less in this
 """
 
 import argparse
+import contextlib
 import os
 import pathlib
 import re
@@ -12,13 +13,14 @@ import statistics
 import subprocess
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from bare_client import Connection
 from peers import bench_folder, free_ports, wait_for
 from report import geomean, machine, print_json, print_table
 
-OPERATIONS = 1000
+OPERATIONS = 200
 COMMANDS: dict[str, Callable[[int], dict[str, Any]]] = {
     "insert": lambda n: {"insert": "c", "documents": [{"_id": n, "p": "x" * 1000}]},
     "update": lambda n: {
@@ -30,17 +32,20 @@ COMMANDS: dict[str, Callable[[int], dict[str, Any]]] = {
 
 
 class CountedNode:
-    """A node of its own under callgrind."""
+    """A node of its own under callgrind, which needs a release with Swift's libraries linked in."""
 
     def __init__(self, binary: str, folder: pathlib.Path) -> None:
         folder.mkdir()
         self.folder, self.port = folder, free_ports(1103)
+        # Debian's valgrind cannot read the debug information that Swift's compiler writes.
+        bare = str(folder / "cairn")
+        subprocess.run(["strip", "--strip-debug", "-o", bare, binary], check=True)
         counting = ["valgrind", "--tool=callgrind", "--instr-atstart=no"]
         counting.append(f"--callgrind-out-file={folder}/counts")
         serving = ["serve", "--data", str(folder / "data"), "--port", str(self.port)]
         with open(folder / "log", "wb") as log:
             self.process = subprocess.Popen(
-                [*counting, binary, *serving], stdout=log, stderr=log
+                [*counting, bare, *serving], stdout=log, stderr=log
             )
 
     def control(self, option: str) -> None:
@@ -48,6 +53,8 @@ class CountedNode:
         subprocess.run(command, check=True, capture_output=True)
 
     def is_listening(self) -> bool:
+        if self.process.poll() is not None:
+            raise RuntimeError((self.folder / "log").read_text())
         with socket.socket() as probe:
             return probe.connect_ex(("127.0.0.1", self.port)) == 0
 
@@ -74,6 +81,8 @@ def measure(node: CountedNode, rounds: int) -> dict[str, float]:
     wait_for("the node's start", 120, node.is_listening)
     client = Connection(node.port, "bench")
     client.ask({"create": "c"})
+    # Under valgrind any operation may be slow enough for the log, which would be counted too.
+    client.ask({"profile": 0, "slowms": 1_000_000})
     node.control("--instr=on")
     found: dict[str, list[float]] = {name: [] for name in COMMANDS}
     # The first round fills caches, and is left out.
@@ -96,15 +105,14 @@ def main() -> None:
     parser.add_argument("--before", required=True, metavar="BINARY")
     parser.add_argument("--rounds", type=int, default=5)
     given = parser.parse_args()
-    counts: list[dict[str, float]] = []
-    with bench_folder(given.root) as folder:
+    with bench_folder(given.root) as folder, contextlib.ExitStack() as stack:
+        # Counts do not depend on what else runs. The nodes end first, so that no thread waits for them.
+        pool = stack.enter_context(ThreadPoolExecutor())
+        nodes: list[CountedNode] = []
         for binary in (os.environ["CAIRN_BINARY"], given.before):
-            node = CountedNode(binary, folder / str(len(counts)))
-            try:
-                counts.append(measure(node, given.rounds))
-            finally:
-                node.stop()
-    ours, before = counts
+            nodes.append(CountedNode(binary, folder / str(len(nodes))))
+            stack.callback(nodes[-1].stop)
+        ours, before = pool.map(lambda node: measure(node, given.rounds), nodes)
     rows = [
         {
             "row": name,

@@ -16,7 +16,7 @@ install_packages() {
     bench-replication) wanted+=(python3 etcd-server nghttp2-client) ;;
     bench-documents) wanted+=(python3 python3-venv postgresql) ;;
     bench-transactions) wanted+=(python3 postgresql etcd-server nghttp2-client) ;;
-    bench-instructions) wanted+=(python3 python3-venv valgrind) ;;
+    bench-instructions) wanted+=(python3 python3-venv binutils valgrind) ;;
     bench-storage) wanted+=(python3 rocksdb-tools) ;;
     bench-groups | bench-growth | bench-background | bench-security | bench-streams) wanted+=(python3 python3-venv) ;;
     faults)
