@@ -28,7 +28,7 @@ DESCRIPTOR_GROWTH = 128
 
 
 def progress_verdict(histories, leaderless_until, mended, slowness=1.0):
-    """Every workload has an operation that began after the last fault was mended and was acknowledged within ten seconds."""
+    """Every workload has an operation that began after the last fault was mended and was acknowledged in time."""
     problems, longest = [], 0.0
     if leaderless_until is None:
         problems.append("not every group had a leader again before the run ended")
