@@ -124,7 +124,8 @@ final class OpenTransaction {
 
 /// A transaction's writes over its snapshot, as they were at one moment.
 ///
-/// Safety: any thread may read it. Its tables are sorted, and ``OpenTransaction/beginWriting()`` leaves lent ones alone.
+/// Safety: any thread may read it. Its tables are sorted, and ``OpenTransaction/beginWriting()`` leaves lent ones
+/// alone.
 struct Overlay: @unchecked Sendable {
     let snapshot: Version
     let layers: Layers

@@ -259,7 +259,7 @@ final class Evaluator {
         proposals.close(at: version, ceiling: proposedCeiling)
     }
 
-    /// A large proposal that is not applied yet, as it was before it was packed.
+    /// A proposal that is not applied yet, as it was before it was packed.
     func written(at version: Version) -> ProposalPayload? { proposals.written(at: version) }
 
     func takeProposal(nowMilliseconds: UInt64) -> Proposal? {

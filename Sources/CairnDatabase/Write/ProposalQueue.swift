@@ -6,11 +6,12 @@ import CairnStorage
 /// - Invariant: positions count the proposals from 1 without gaps, and versions ascend with them.
 struct ProposalQueue {
     private struct InFlight {
-        let version: Version
         let position: TipPosition
-        let byteCount: Int
-        /// What a large proposal writes, as it was before it was packed.
-        let large: ProposalPayload?
+        /// What it writes, as it was before it was packed, so that its leader need not unpack it.
+        let payload: ProposalPayload
+
+        var version: Version { payload.version }
+        var byteCount: Int { payload.batch.byteCount }
     }
 
     /// What the next proposal writes.
@@ -24,9 +25,6 @@ struct ProposalQueue {
     /// Closed and not applied, oldest first.
     private var inFlight: [InFlight] = []
     private var inFlightBytes = 0
-
-    /// Unpacking more than this again takes longer than a look at what is in flight.
-    private static let largeBatchBytes = 64 << 10
 
     /// The position that an answer rests on which has seen everything so far; zero when nothing is under way.
     var lastPosition: TipPosition { batch.isEmpty ? inFlight.last?.position ?? 0 : openPosition }
@@ -49,8 +47,7 @@ struct ProposalQueue {
         let payload = ProposalPayload(
             version: version, ceiling: ceiling, touchesCatalog: batchTouchesCatalog, batch: batch)
         closed.append(Proposal(payload: payload.encoded(), version: version, position: openPosition))
-        let large = batch.byteCount > Self.largeBatchBytes ? payload : nil
-        inFlight.append(InFlight(version: version, position: openPosition, byteCount: batch.byteCount, large: large))
+        inFlight.append(InFlight(position: openPosition, payload: payload))
         inFlightBytes += batch.byteCount
         openPosition += 1
         batch = WriteBatch()
@@ -59,10 +56,10 @@ struct ProposalQueue {
 
     mutating func takeClosed() -> Proposal? { closed.isEmpty ? nil : closed.removeFirst() }
 
-    /// The large proposal that is to be applied next, if it has that version.
+    /// The proposal that is to be applied next, if it has that version.
     func written(at version: Version) -> ProposalPayload? {
         guard let first = inFlight.first, first.version == version else { return nil }
-        return first.large
+        return first.payload
     }
 
     /// Notes that the entry with that version was applied here.
