@@ -180,6 +180,8 @@ def test_a_node_that_shuts_down_tells_those_who_wait():
         for wire in wires:
             reply, flags, _, _ = wire.receive()
             assert reply["code"] == 91
+            # Without it a write whose new connection is greeted so is not repeated on another node.
+            assert reply["errorLabels"] == ["RetryableWriteError"]
             assert reply["topologyVersion"] == {"processId": known["processId"], "counter": 1}
             assert flags & MORE_TO_COME == 0
         assert time.monotonic() - begin < 10

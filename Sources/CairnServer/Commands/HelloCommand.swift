@@ -64,9 +64,10 @@ enum HelloCommand {
                 from: awaited.known, milliseconds: awaited.milliseconds, on: connection)
         }
         guard !topology.isShuttingDown else {
+            // A driver that opens this connection for a write takes it to another node only if it finds the label.
             throw QueryError(
                 .shutdownInProgress, "The server is in quiesce mode and will shut down",
-                details: ["topologyVersion": topology.version.value])
+                details: ["topologyVersion": topology.version.value, "errorLabels": ["RetryableWriteError"]])
         }
         var reply = DocumentBuilder()
         reply.append(primaryField, .bool(true))
