@@ -18,6 +18,7 @@ import weakref
 import bson
 import pytest
 from pymongo import MongoClient
+from timing import pytest_runtest_makereport  # noqa: F401
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "scripts/lib"))

@@ -5,6 +5,7 @@ import time
 
 import pytest
 from pymongo.errors import PyMongoError
+from timing import in_time
 
 COUNT = 150_000
 
@@ -88,4 +89,4 @@ def test_nobody_waits_for_them(cluster, documents):
     thread.join()
     assert documents.estimated_document_count() == 0
     # Some ten milliseconds where there are processors to spare.
-    assert longest < 1.5, f"a write took {longest:.1f} s"
+    in_time(longest < 1.5, f"a write took {longest:.1f} s")

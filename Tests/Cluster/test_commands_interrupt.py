@@ -8,6 +8,7 @@ import time
 import bson
 import pytest
 from pymongo.errors import OperationFailure, PyMongoError
+from timing import in_time
 
 # Enough that each of the operations below takes some ten seconds.
 COUNT = 60_000
@@ -84,8 +85,8 @@ def test_a_killed_operation_ends(big, shared_cluster, name):
     assert not thread.is_alive()
     assert isinstance(outcome[0], OperationFailure), outcome
     assert (outcome[0].code, outcome[0].details["codeName"]) == (11601, "Interrupted")
-    assert took < WITHIN
     big.big.drop_indexes()
+    in_time(took < WITHIN, f"it ended after {took:.1f} s")
 
 
 @pytest.mark.parametrize("name", [name for name in SLOW if name not in ("update", "delete")])

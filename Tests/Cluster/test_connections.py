@@ -12,6 +12,7 @@ import zlib
 import bson
 import pytest
 from conftest import Cluster
+from timing import in_time
 
 OP_REPLY, OP_QUERY, OP_COMPRESSED, OP_MSG = 1, 2004, 2012, 2013
 MORE_TO_COME = 2
@@ -248,7 +249,7 @@ def test_others_do_not_wait_while_a_long_message_is_read(address, make):
             waits.append(time.monotonic() - begin)
             time.sleep(0.005)
     print(f"the message took {took[0]:.2f} s, a ping {max(waits):.3f} s at most")
-    assert max(waits) < max(took[0] / 4, 0.1)
+    in_time(max(waits) < max(took[0] / 4, 0.1), f"a ping took {max(waits):.3f} s")
 
 
 MEBIBYTE = 1 << 20

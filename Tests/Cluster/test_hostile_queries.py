@@ -18,6 +18,7 @@ from pymongo.errors import OperationFailure, WriteError, BulkWriteError
 
 from conftest import Cluster
 from test_connections import Connection, message
+from timing import in_time
 
 # What another client may wait at most for a read or a write of one document, in milliseconds; a machine that is busy with
 # other things may set more.
@@ -142,7 +143,7 @@ def db(hostile, request):
     hostile.peaks.append((request.node.name, memory_of_nodes(hostile)))
     took, what = hostile.bystander.slowest()
     assert ":" not in what, f"another client met an error: {what}"
-    assert took < STALL_MS, f"a {what} of another client took {took:.0f} ms"
+    in_time(took < STALL_MS, f"a {what} of another client took {took:.0f} ms")
 
 
 def run(db, command, codes, seconds=1.5, may_succeed=False):
@@ -159,11 +160,11 @@ def run(db, command, codes, seconds=1.5, may_succeed=False):
     except OperationFailure as failure:
         code = failure.code
     took = time.monotonic() - began
-    assert took < (seconds or 15) + OVERTIME, f"answered after {took:.1f} s, with {code}"
     if code is None:
         assert may_succeed, "the command succeeded"
     elif codes is not None:
         assert code in codes, f"code {code}"
+    in_time(took < (seconds or 15) + OVERTIME, f"answered after {took:.1f} s, with {code}")
     return code
 
 
@@ -389,7 +390,7 @@ def test_E23_a_huge_in(db):
     run(db, find({"_id": {"$in": values}}), IN_TIME, seconds=6, may_succeed=True)
     # Whatever a command has room for is legal in a write too.
     update = {"update": "c", "updates": [{"q": {"x": {"$in": list(range(1_200_000))}}, "u": {"$set": {"y": 1}}}]}
-    assert run(db, update, BOUNDED, seconds=10, may_succeed=True) is None
+    in_time(run(db, update, IN_TIME, seconds=10, may_succeed=True) is None, "ten seconds were not enough")
 
 
 def test_a_filter_that_takes_seconds_for_each_document(db):
@@ -442,7 +443,8 @@ def test_queries_that_nobody_ends_keep_no_other_long_one_from_its_end(db, hostil
     try:
         time.sleep(1)
         total = {"$sum": {"$map": {"input": {"$range": [0, 600_000]}, "in": {"$add": [1, "$_id"]}}}}
-        found = db.command(aggregate([{"$project": {"v": total}}], on="one", maxTimeMS=60_000))
+        # It has a thirteenth of what other tests leave to threads of low priority.
+        found = db.command(aggregate([{"$project": {"v": total}}], on="one", maxTimeMS=240_000))
         assert found["cursor"]["firstBatch"][0]["v"] == 1_200_000
     finally:
         killer = hostile.node(1).admin

@@ -15,6 +15,7 @@ import pytest
 from conftest import Cluster, raw_command
 from pymongo import MongoClient
 from test_faults import Load
+from timing import in_time
 
 
 class Joined:
@@ -275,4 +276,5 @@ def test_a_wrong_address_is_answered_in_words_within_two_seconds(shared_cluster)
         for port in (base + 4, base + 100, base + 1000, silent.getsockname()[1]):
             began = time.monotonic()
             said = tool(shared_cluster, "node", "drain", 1, f"127.0.0.1:{port}").stdout
-            assert "name the client address" in said and time.monotonic() - began < 2, said
+            assert "name the client address" in said, said
+            in_time(time.monotonic() - began < 2, f"it took more than two seconds to say: {said}")

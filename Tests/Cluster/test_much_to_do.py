@@ -31,6 +31,7 @@ from bson import Binary, Int64
 from conftest import STRICT, raw_command
 from pymongo import DeleteOne, IndexModel, InsertOne, MongoClient, UpdateOne
 from pymongo.errors import BulkWriteError, OperationFailure, PyMongoError
+from timing import in_time
 
 FULL = os.environ.get("CAIRN_FULL") == "1"
 # Nobody waits longer than this for a single document, in seconds; and of a hundred calls 99 take no longer than that.
@@ -185,13 +186,13 @@ class Beside:
                       f"new leaders: {changed or 'none'}")
         assert not failures, f"{len(failures)} calls for a single document failed: {failures[:2]}"
         assert not changed, f"groups {changed} have changed their leaders:\n{self.last_words()}"
-        assert longest <= LONGEST_WAIT, f"somebody waited {longest:.2f} s for a single document"
+        assert grown <= MEMORY_BYTES, f"a node took {grown // MIB} MiB more"
+        in_time(longest <= LONGEST_WAIT, f"somebody waited {longest:.2f} s for a single document")
         if self.quiet is None:
             self.quiet = usual
         if len(waits) >= CALLS_LEAST:
             most = USUAL_WAIT_FACTOR * self.quiet if STRICT else USUAL_WAIT
-            assert usual <= most, f"one in a hundred waited {usual * 1e3:.1f} ms for a single document"
-        assert grown <= MEMORY_BYTES, f"a node took {grown // MIB} MiB more"
+            in_time(usual <= most, f"one in a hundred waited {usual * 1e3:.1f} ms for a single document")
 
 
 @pytest.fixture(scope="module")
@@ -582,7 +583,7 @@ def test_a_query_over_several_groups_does_not_wait_for_a_heartbeat_after_a_write
 
     quiet, written = (statistics.median(query(after_write, n) for n in range(300)) for after_write in (False, True))
     print(f"a query over six groups: {quiet * 1e3:.2f} ms, after a write {written * 1e3:.2f} ms")
-    assert written - quiet < (0.001 if STRICT else 0.010)
+    in_time(written - quiet < (0.001 if STRICT else 0.010), f"{(written - quiet) * 1e3:.1f} ms more after a write")
 
 
 def test_F01_a_bulk_write_whose_leader_is_killed_happens_once(beside, db):

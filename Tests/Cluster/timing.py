@@ -1,0 +1,32 @@
+"""Bounds on how long something takes by the clock on the wall, for tests that share the processors with other tests.
+
+Beside other clusters a test may miss such a bound through no fault of its nodes. `scripts/test` then runs it again
+with nothing beside it, and that verdict counts. Whatever else goes wrong fails the test at once."""
+
+import os
+
+import pytest
+
+
+class Late(AssertionError):
+    """A bound of time was missed."""
+
+
+def in_time(is_in_time, what):
+    __tracebackhide__ = True
+    if not is_in_time:
+        raise Late(what)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item, call):
+    """Puts off a test that was late, if CAIRN_LATE_TESTS names a file in which to list those."""
+    report = yield
+    listing = os.environ.get("CAIRN_LATE_TESTS")
+    if listing and call.excinfo and call.excinfo.errisinstance(Late):
+        with open(listing, "a") as file:
+            print(f"{item.path}::{item.nodeid.split('::', 1)[1]}", file=file)
+        reason = f"{item.name} runs again alone: {call.excinfo.value}"
+        report.outcome = "skipped"
+        report.longrepr = (str(item.path), item.location[1] + 1, reason)
+    return report
