@@ -9,6 +9,7 @@ import Testing
         var random = SeededGenerator(seed: seed)
         var plan = Plan(drawnFrom: &random)
         (plan.transactions, plan.clients) = (true, 1)
+        plan.transactionsMakeCollections = seed % 3 == 0 && defects == Defects()
         // Some bugs need a leader that changes in the middle of a commit.
         if defects != Defects() { (plan.crashes, plan.transfers, plan.wallJumps) = (true, true, false) }
         return Simulation(seed: seed, plan: plan, defects: defects)

@@ -59,7 +59,7 @@ final class Workload {
 
     var collections: [String] { Self.collections + (transactions == nil ? [] : TransactionClients.collections) }
 
-    func makeCollections() { make(collections[...]) }
+    func makeCollections() { make((simulation.plan.transactionsMakeCollections ? Self.collections : collections)[...]) }
 
     private func make(_ left: ArraySlice<String>) {
         guard let name = left.first else { return makeIndex() }

@@ -45,6 +45,8 @@ struct Plan {
     var upgrades = false
     /// Whether there are clients of transactions too. Not drawn.
     var transactions = false
+    /// Whether their collections are missing until their first writes make them. Not drawn.
+    var transactionsMakeCollections = false
     /// Whether change streams are watched too. Not drawn.
     var streams = false
 
