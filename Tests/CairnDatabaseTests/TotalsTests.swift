@@ -46,7 +46,10 @@ import Testing
         _ = group.evaluate(request)
         group.propose()
         try forgetTotals(of: group, since: first)
+        // A leader would apply what it has proposed, and not what the log has now.
+        group.database.endTerm()
         try group.applyAll()
+        group.database.beginTerm(group.term)
     }
 
     @Test func aCountOfAllIsALookup() throws {
