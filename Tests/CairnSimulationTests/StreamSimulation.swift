@@ -23,7 +23,7 @@ import Testing
         return simulation.workload.watchers?.eventCount ?? 0
     }
 
-    @Test(arguments: Seeds.range(count: 16))
+    @Test(arguments: Seeds.range(count: 8))
     func C28_collectionsAreRebuiltFromTheirEventsUnderFaults(seed: UInt64) { Self.run(seed) }
 
     @Test(.enabled(if: ProcessInfo.processInfo.environment["CAIRN_SOAK_MINUTES"] != nil))

@@ -14,10 +14,12 @@ import Testing
     }()
 
     /// Small values between large ones, so that both ways of writing follow one another in each table.
-    private static func value(_ number: Int) -> [UInt8] {
+    private static let values = (0...24).map { (number: Int) -> [UInt8] in
         let count = number % 3 == 0 ? 40 : 300_000 + number * 1_000
         return (0..<count).map { UInt8(truncatingIfNeeded: ($0 &* 31) ^ ($0 >> 8) ^ number) }
     }
+
+    private static func value(_ number: Int) -> [UInt8] { values[number] }
 
     private static func key(_ number: Int) -> [UInt8] { Array("stone-\(100 + number)".utf8) }
 
