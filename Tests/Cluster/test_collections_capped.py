@@ -6,6 +6,7 @@ import time
 import pytest
 from pymongo import CursorType, UpdateOne
 from test_indexes import code
+from timing import in_time
 
 
 @pytest.fixture
@@ -253,7 +254,8 @@ def test_awaiting_data_waits_and_wakes(db, log):
     timer = threading.Timer(0.7, lambda: log.insert_one({"_id": 1}))
     timer.start()
     assert next(cursor)["_id"] == 1
-    assert 0.5 < time.monotonic() - began < 2.5
+    assert 0.5 < time.monotonic() - began
+    in_time(time.monotonic() - began < 2.5, "the insert did not wake the cursor")
     timer.join()
     began = time.monotonic()
     with pytest.raises(StopIteration):

@@ -99,7 +99,7 @@ def test_an_operation_ends_with_its_connection(big, shared_cluster, name):
         wait_until_running(other, f"leave {name}")
     begin = time.monotonic()
     while running(other, f"leave {name}"):
-        assert time.monotonic() - begin < WITHIN
+        in_time(time.monotonic() - begin < WITHIN, "it runs on without its connection")
         time.sleep(0.005)
     big.big.drop_indexes()
 

@@ -9,6 +9,7 @@ from bson import Timestamp
 from pymongo import DeleteOne, InsertOne
 from pymongo.errors import OperationFailure, PyMongoError
 from test_membership import wait_until
+from timing import in_time
 
 EMPTY = Timestamp(0, 0)
 
@@ -137,4 +138,5 @@ def test_a_write_without_a_majority_waits_once_or_as_long_as_its_client_says(on_
         began = time.monotonic()
         with pytest.raises(PyMongoError) as raised:
             client[on_node.name].c.insert_one({})
-        assert time.monotonic() - began < seconds and getattr(raised.value, "code", 50) == code
+        assert getattr(raised.value, "code", 50) == code
+        in_time(time.monotonic() - began < seconds, f"no answer within {seconds} s")

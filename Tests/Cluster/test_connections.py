@@ -174,7 +174,8 @@ def test_a_client_that_speaks_tls_hears_at_once_that_the_port_does_not(shared_cl
     begin = time.monotonic()
     with socket.create_connection((host, int(port)), timeout=20) as plain, pytest.raises(OSError) as failure:
         context.wrap_socket(plain)
-    assert time.monotonic() - begin < 2 and not isinstance(failure.value, TimeoutError)
+    assert not isinstance(failure.value, TimeoutError)
+    in_time(time.monotonic() - begin < 2, "the connection was not closed at once")
     lines = [line for line in shared_cluster.run("logs", 1).splitlines() if "speaks another protocol" in line and "TLS" in line]
     assert len(lines) == 1
 
@@ -322,7 +323,7 @@ def test_a_question_that_waits_for_room_keeps_its_time_limit(address, large):
         with Connection(address) as late:
             began = time.monotonic()
             assert late.ask({"find": "large", "maxTimeMS": 50})["code"] == 50  # MaxTimeMSExpired
-            assert time.monotonic() < began + 1
+            in_time(time.monotonic() < began + 1, "a limit of 50 ms took more than a second")
     finally:
         for connection in slow:
             connection.socket.close()

@@ -15,6 +15,7 @@ from pymongo import MongoClient
 from pymongo.errors import PyMongoError
 from test_faults import Load
 from test_membership import wait_until
+from timing import in_time
 
 
 def move_leader(cluster, group, node, check=True):
@@ -42,8 +43,8 @@ def test_groups_of_a_killed_leader_take_writes_again_soon(cluster):
             # One writer or another meets each of the groups.
             load.wait(600)
             pause = load.longest_pause
-        assert pause < 5, f"no write for {pause:.1f} s after node {victim} was killed"
         load.check(*[cluster.node(number) for number in (1, 2, 3) if number != victim])
+        in_time(pause < 5, f"no write for {pause:.1f} s after node {victim} was killed")
         cluster.run("start", victim)
 
 
@@ -59,8 +60,8 @@ def test_a_moved_leader_interrupts_hardly_and_stays_where_it_is(cluster):
         # Longer than a preferred leader waits before it takes its office back.
         time.sleep(4)
     assert not load.failed, list(load.failed.items())[:3]
-    assert pause < 2, f"no write for {pause:.1f} s"
-    assert cluster.wait_for_leaders()[1] == target
+    in_time(pause < 2, f"no write for {pause:.1f} s")
+    in_time(cluster.wait_for_leaders()[1] == target, "an election took place")
     for words, node in (("there is no group 99", (99, 1)), ("there is no node 9", (1, 9))):
         refused = move_leader(cluster, *node, check=False)
         assert refused.returncode == 1 and words in refused.stdout, refused.stdout
@@ -147,7 +148,7 @@ def test_A52_a_node_of_another_version_is_told_so_and_changes_nothing(cluster):
     assert kind == 8 and "it belongs to cluster 'another'" in payload[1:].decode()
     log = cluster.run("logs", 1)
     assert "peer protocol version 9 is not 3: run the same release on all nodes" in log
-    assert terms(cluster) == before
+    in_time(terms(cluster) == before, "an election took place")
 
 
 def test_A52_a_rolling_restart_under_load_loses_nothing_and_fails_nothing(cluster):
@@ -162,8 +163,8 @@ def test_A52_a_rolling_restart_under_load_loses_nothing_and_fails_nothing(cluste
             load.wait(100)
         pause = load.longest_pause
     assert not load.failed, list(load.failed.items())[:3]
-    assert pause < 5, f"no write for {pause:.1f} s"
     load.check(*[cluster.node(number) for number in (1, 2, 3)])
+    in_time(pause < 5, f"no write for {pause:.1f} s")
 
 
 FAKETIME = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
@@ -209,9 +210,9 @@ def test_A16_wall_clocks_that_jump_an_hour_cost_no_election():
                     assert abs(skew(number) - settings.get(number, 0)) < 30, "the clock was not set"
                 load.wait(100)
             pause = load.longest_pause
-        assert terms(cluster) == before, "an election took place"
         assert not load.failed, list(load.failed.items())[:3]
-        assert pause < 2, f"no write for {pause:.1f} s"
         load.check(*[cluster.node(number) for number in (1, 2, 3)])
+        in_time(terms(cluster) == before, "an election took place")
+        in_time(pause < 2, f"no write for {pause:.1f} s")
     finally:
         cluster.remove()

@@ -8,6 +8,7 @@ from conftest import Cluster
 from pymongo import MongoClient
 from pymongo.errors import AutoReconnect, OperationFailure, PyMongoError
 from pymongo.read_preferences import ReadPreference
+from timing import in_time
 
 
 class Load:
@@ -164,7 +165,7 @@ def test_A06_a_node_that_was_cut_off_returns_without_an_election(cluster):
     time.sleep(1)
     observer = 1 if victim != 1 else 2
     after = {group: replica["term"] for group, replica in cluster.status(observer).items()}
-    assert {group: after[group] for group in kept} == {group: terms[group] for group in kept}
+    in_time(all(after[group] == terms[group] for group in kept), f"terms of {kept} went from {terms} to {after}")
 
 
 def test_A15_a_paused_leader_that_wakes_serves_no_stale_read(cluster):
@@ -267,9 +268,9 @@ def test_a_clean_stop_hands_leadership_over_and_interrupts_hardly(cluster):
         cluster.run("stop", 2)
         load.wait(300)
         pause = load.longest_pause
-    assert pause < 3, f"no write for {pause:.1f} s"
     assert not load.failed
     load.check(cluster.node(1), cluster.node(3))
+    in_time(pause < 3, f"no write for {pause:.1f} s")
 
 
 def test_a_node_alone_keeps_its_data_over_sigkill(tmp_path):

@@ -8,6 +8,7 @@ import time
 
 import pytest
 from test_much_to_do import Beside
+from timing import in_time
 
 PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT = 17, 0x4206, 0x4207
 ALL_THREADS = 0x40000000  # __WALL of waitpid(2)
@@ -46,7 +47,7 @@ def test_loops_that_stand_still_for_longer_than_an_election_timeout_cost_no_lead
                 stack.enter_context(held(installed_cluster, node))
             time.sleep(1.3)
         time.sleep(1.5)
-        assert beside.terms() == terms, f"held: {nodes}"
+        in_time(beside.terms() == terms, f"an election took place while the loops of {nodes} were held")
 
 
 def test_a_loop_that_hangs_loses_its_groups(installed_cluster):

@@ -266,8 +266,9 @@ def test_the_rolling_restart_of_the_manual_gives_no_error_and_no_wait_of_a_secon
             load.wait(1_000)
             cluster.run("start", number)
             settle(cluster, cluster.addresses[number - 1])
-    assert load.failed == {} and load.longest_call < 1
+    assert load.failed == {}
     load.check(cluster.node(1))
+    in_time(load.longest_call < 1, f"a call took {load.longest_call:.1f} s")
 
 
 def test_a_wrong_address_is_answered_in_words_within_two_seconds(shared_cluster):

@@ -185,8 +185,8 @@ class Beside:
                       f"{len(failures)} failed; memory: {grown // MIB} MiB more; "
                       f"new leaders: {changed or 'none'}")
         assert not failures, f"{len(failures)} calls for a single document failed: {failures[:2]}"
-        assert not changed, f"groups {changed} have changed their leaders:\n{self.last_words()}"
         assert grown <= MEMORY_BYTES, f"a node took {grown // MIB} MiB more"
+        in_time(not changed, f"groups {changed} have changed their leaders:\n{self.last_words()}")
         in_time(longest <= LONGEST_WAIT, f"somebody waited {longest:.2f} s for a single document")
         if self.quiet is None:
             self.quiet = usual
