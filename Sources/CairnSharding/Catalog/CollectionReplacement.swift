@@ -24,7 +24,7 @@ extension Router {
             renamed.database = target.database
             renamed.name = target.collection
             renamed.epoch += 1
-            renamed.readableSince = max(current.readableSince, renamingVersion)
+            renamed.readableSince = max(current.readableSince, try await renamingVersion(of: [current], context))
             if let old {
                 if let model, old.options != model.options || Set(old.indexes) != Set(model.indexes) {
                     throw QueryError(

@@ -119,7 +119,7 @@ extension Router {
             renamed.database = to.database
             renamed.name = to.collection
             renamed.epoch += 1
-            renamed.readableSince = max(current.readableSince, renamingVersion)
+            renamed.readableSince = max(current.readableSince, try await renamingVersion(of: [current], context))
             let entry = CatalogEntry(renamed, since: clock.wallMilliseconds)
             if try await replaceCatalogEntry(entry, ifEpoch: current.epoch, context) {
                 try await finishRename(renamed, from: from, to: to, context)

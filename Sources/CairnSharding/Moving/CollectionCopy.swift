@@ -141,6 +141,8 @@ private final class CollectionCopying {
 
     private func takePlace(_ copy: CollectionDescriptor, _ temporary: Namespace) async throws(QueryError) {
         let source = original.descriptor
+        // Nothing is written to either any more, and reads do not wait yet.
+        let readableSince = try await router.renamingVersion(of: [copy, source], context)
         original = try await router.close(original, context)
         lease.hold(original)
         try await router.install(original.descriptor, on: source.groups, context)
@@ -148,7 +150,7 @@ private final class CollectionCopying {
         renamed.name = source.name
         renamed.epoch += 1
         renamed.isCopy = false
-        renamed.readableSince = router.renamingVersion
+        renamed.readableSince = readableSince
         renamed.retriesUntil = now + Self.retriesMilliseconds
         if shape.keepsIdentity { renamed.uuid = source.uuid }
         let outcome = try await router.exchange(

@@ -62,21 +62,32 @@ extension GroupCaller {
         let descriptor = questions[0].descriptor
         let since = descriptor?.readableSince ?? .zero
         if transaction.state.snapshot == nil {
-            hear(since)
-            guard questions.count > 1 else { return }
-            let promises = questions.map {
-                Question($0.group, GroupRequest(.promiseReadVersion, collection: $0.request.collection))
-            }
-            var highest = Version.zero
-            for reply in try await ask(promises, context).replies() {
-                highest = max(highest, try PromiseReply(reply.body).promised())
-            }
-            transaction.state.snapshot = highest
+            // A group chooses none that is older than this router's time.
+            if hear(since), questions.count == 1 { return }
+            transaction.state.snapshot = try await highestPromise(
+                of: questions.map { ($0.group, $0.request.collection) }, context)
         }
-        if let snapshot = transaction.state.snapshot, snapshot < since {
-            hear(since)
-            throw .snapshotUnavailable(descriptor?.namespace ?? "")
+        guard let snapshot = transaction.state.snapshot, snapshot < since else { return }
+        let namespace = descriptor?.namespace ?? ""
+        if hear(since) { throw .snapshotUnavailable(namespace) }
+        // The next snapshot would be no better, so this is not for drivers to try again.
+        let seconds = (VersionClock.milliseconds(of: since) - VersionClock.milliseconds(of: snapshot)) / 1_000
+        throw QueryError(
+            .badValue,
+            "\(namespace) was spread, renamed or replaced at a time that is \(seconds) s ahead of this snapshot: set "
+                + "the nodes' clocks right, and try again when that time has come")
+    }
+
+    /// A version above all that these groups have written.
+    func highestPromise(
+        of places: [(group: GroupID, collection: CollectionID)], _ context: CommandContext
+    ) async throws(QueryError) -> Version {
+        let questions = places.map { Question($0.group, GroupRequest(.promiseReadVersion, collection: $0.collection)) }
+        var highest = Version.zero
+        for reply in try await ask(questions, context).replies() {
+            highest = max(highest, try PromiseReply(reply.body).promised())
         }
+        return highest
     }
 
     private func note(_ error: QueryError, in transaction: RouterTransaction) {

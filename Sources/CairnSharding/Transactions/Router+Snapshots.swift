@@ -85,8 +85,16 @@ extension Router {
     }
 
     /// The version from which a collection that gets a name now holds what the name stands for.
-    var renamingVersion: Version {
+    ///
+    /// Only the groups know it: their versions may be further ahead than this router believes, and a snapshot between
+    /// the two would have a part of the documents.
+    ///
+    /// - Parameter collections: That collection and, if it is a copy, its original.
+    func renamingVersion(
+        of collections: [CollectionDescriptor], _ context: CommandContext
+    ) async throws(QueryError) -> Version {
         guard level >= .transactions else { return .zero }
-        return max(time, VersionClock.version(milliseconds: UInt64(clamping: clock.wallMilliseconds)))
+        let places = collections.flatMap { collection in collection.groups.map { ($0, collection.id) } }
+        return try await caller.highestPromise(of: places, context)
     }
 }
