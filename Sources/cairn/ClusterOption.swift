@@ -48,7 +48,8 @@ struct ClusterOption: ParsableArguments {
                 try .given(address), ["cairnLayout": 1, "$db": "admin"],
                 on: MultiThreadedEventLoopGroup.singleton.next(), timeout: .milliseconds(1_500))
         } catch {
-            throw NodeCommandFailure(error.code == .unreachable ? "\(error); \(advice)" : "\(error)")
+            guard error.code == .unreachable else { throw NodeCommandFailure("\(error)") }
+            throw NodeCommandFailure("\(error); if the node is only busy, try again, or else \(advice)")
         }
         guard ClusterLayout(document: reply) != nil || reply["codeName"] == "Unauthorized" else {
             throw NodeCommandFailure("what answered at \(shown) is no Cairn node; \(advice)")
