@@ -10,6 +10,8 @@ import Testing
         var plan = Plan(drawnFrom: &random)
         (plan.transactions, plan.clients) = (true, 1)
         plan.transactionsMakeCollections = seed % 3 == 0 && defects == Defects()
+        // A node whose clock is ahead takes every copy for abandoned, and gives its groups versions that others refuse.
+        if seed % 4 == 0, defects == Defects() { (plan.wallJumps, plan.spreads) = (true, true) }
         // Some bugs need a leader that changes in the middle of a commit.
         if defects != Defects() { (plan.crashes, plan.transfers, plan.wallJumps) = (true, true, false) }
         return Simulation(seed: seed, plan: plan, defects: defects)

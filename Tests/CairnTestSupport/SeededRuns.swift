@@ -44,6 +44,6 @@ public struct SeededRuns: Sendable {
             try run(seed)
             seed += 1
         }
-        print("\(suite): seeds \(seeds) and \(first)...\(seed - 1), \(seed - first) of them, passed")
+        print("\(suite): seeds \(seeds) and \(first)...\(seed - 1), \(seed - first) of them, were run")
     }
 }
