@@ -85,6 +85,11 @@ extension Evaluator {
         var run = try beginStatements(request, collection, context)
         try lookAhead(request.documents[run.next...].prefix(statementsAhead(changing: 1)), in: collection)
         let queryContext = queryContext(context, of: request.body)
+        if isIndivisible, WriteBody(request.body).needsLast,
+            try !findsLast(of: request, run, in: collection, queryContext)
+        {
+            return end(&run, counts: true)
+        }
         for (index, document) in zip(run.next..., request.documents[run.next...]) {
             if run.isStopped || run.isPaused { break }
             if let earlier = run.earlierResult(index), earlier.after == nil {
@@ -124,6 +129,16 @@ extension Evaluator {
             }
         }
         return end(&run, counts: true)
+    }
+
+    /// Whether the last statement finds a document. True for a request that is begun: it has to say what it did.
+    private func findsLast(
+        of request: GroupRequest, _ run: StatementRun, in collection: CollectionState, _ context: QueryContext
+    ) throws -> Bool {
+        let indices = request.documents.indices
+        guard let index = indices.last, indices.allSatisfy({ run.earlierResult($0) == nil }) else { return true }
+        let last = try UpdateStatement(request.documents[index], in: collection, context: context)
+        return try firstMatch(last.filter, last.sort, last.find.hint, collection, last.collation, of: index) != nil
     }
 
     /// Changes one document as the statement says; nothing is written when nothing changes.

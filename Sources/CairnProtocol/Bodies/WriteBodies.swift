@@ -9,7 +9,8 @@ package struct WriteBody: OperationBody {
 
     package init(
         isOrdered: Bool = true, part: Int32 = 0, variables: Document? = nil, bypassesValidation: Bool = false,
-        keepsEmptyTimestamps: Bool = false, wantsEach: Bool = false, makesWay: Bool? = nil
+        keepsEmptyTimestamps: Bool = false, wantsEach: Bool = false, needsLast: Bool = false,
+        makesWay: Bool? = nil
     ) {
         var body = Document()
         if !isOrdered { body.append("ordered", false) }
@@ -18,6 +19,7 @@ package struct WriteBody: OperationBody {
         if bypassesValidation { body.append("bypassDocumentValidation", true) }
         if keepsEmptyTimestamps { body.append("bypassEmptyTsReplacement", true) }
         if wantsEach { body.append("each", true) }
+        if needsLast { body.append("needsLast", true) }
         if let makesWay { body.append("background", .bool(makesWay)) }
         document = body
     }
@@ -33,6 +35,9 @@ package struct WriteBody: OperationBody {
     package var keepsEmptyTimestamps: Bool { document["bypassEmptyTsReplacement"]?.isTruthy ?? false }
     /// Whether the reply is to say what came of each statement.
     package var wantsEach: Bool { document["each"]?.asBool == true }
+    /// Of an update that goes into one log entry: whether nothing is to be done unless its last statement finds a
+    /// document. Leaders of older releases pass over it.
+    package var needsLast: Bool { document["needsLast"]?.asBool == true }
     /// Of a write that fills a collection's copy: whether clients go first. Nil for a client's write.
     package var makesWay: Bool? { document["background"]?.asBool }
 }

@@ -69,30 +69,30 @@ extension Router {
         gone.epoch += 1
         let dropped = CatalogEntry(
             gone, state: .dropping, since: clock.wallMilliseconds + keepingOld, restore: old.restore)
-        // The second stays as it is while the first holds its name.
+        // The second stays as it is while the first holds its name, and the first when the second is gone or changed.
         let reply = try await askCatalog(
-            .update, CatalogCollections.collections,
+            .update, CatalogCollections.collections, body: WriteBody(wantsEach: true, needsLast: true).document,
             documents: [
                 Router.replacement(dropped, ifEpoch: old.descriptor.epoch, old.state),
                 Router.replacement(
                     CatalogEntry(renamed, since: clock.wallMilliseconds), ifEpoch: renamed.epoch - 1),
             ], context)
         if let error = WriteReply(reply.body).firstError, error.code != .duplicateKey { throw error }
-        switch try WriteReply(reply.body).matched() {
-        case 2:
+        let matched = try WriteReply(reply.body).each().map { $0.matched > 0 }
+        switch (isDropped: matched.first == true, isRenamed: matched.last == true) {
+        case (isDropped: true, isRenamed: true):
             try await finishRename(renamed, from: from, to: target, context)
             // What is to stay for a while is dropped by others, see `resumeCatalogWork`.
             if keepingOld == 0 { try await finishDrop([gone], context) }
             return .done
-        case 1:
-            if let now = try await settledEntry(target, context), now.descriptor.id == renamed.id {
-                try await finishRename(renamed, from: from, to: target, context)
-                return .nameWasFree
-            }
-            // The new one is gone, so the old one stays.
+        case (isDropped: false, isRenamed: true):
+            try await finishRename(renamed, from: from, to: target, context)
+            return .nameWasFree
+        case (isDropped: true, isRenamed: false):
+            // Only a leader of an older release does the one without the other.
             try await reopen(dropped, context)
             return .refused
-        default: return .refused
+        case (isDropped: false, isRenamed: false): return .refused
         }
     }
 
