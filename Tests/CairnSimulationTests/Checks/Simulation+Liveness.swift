@@ -21,6 +21,10 @@ extension Simulation {
         }
         trace("every group takes writes")
         workload.end()
+        awaitLevel()
+    }
+
+    func awaitLevel() {
         guard pump(limit: Self.convergenceLimit, until: { workload.isQuiet && isLevel }) else {
             return fail("liveness: replicas are not level 200 election timeouts after the faults\n\(description)")
         }

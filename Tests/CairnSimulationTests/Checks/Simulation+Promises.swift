@@ -29,6 +29,8 @@ extension Simulation {
         }
         guard areGone else { return fail("liveness: transactions are left\n\(description)") }
         workload.transactions?.check(asking: ask)
+        // That took time, in which a change of members may have begun that was asked for before the faults ended.
+        if violation == nil { awaitLevel() }
     }
 
     /// Replicas that applied the same hold the same, byte for byte.
