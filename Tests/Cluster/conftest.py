@@ -18,7 +18,7 @@ import weakref
 import bson
 import pytest
 from pymongo import MongoClient
-from timing import pytest_runtest_makereport  # noqa: F401
+from timing import in_time, pytest_runtest_makereport  # noqa: F401
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "scripts/lib"))
@@ -47,6 +47,8 @@ STRICT = os.environ.get("CAIRN_STRICT") == "1"
 HELD_MILLISECONDS_MAX = int(os.environ.get("CAIRN_HELD_MILLISECONDS_MAX", "100"))
 # For tests marked `largest_documents`. A loop copies a document whole, into pages that a busy machine is slow to give.
 HELD_BY_LARGEST_DOCUMENTS_FACTOR = 1 if STRICT else 5
+# The same work takes more of a processor beside other clusters. Up to so many times the bound, a test runs again alone.
+HELD_BESIDE_OTHERS_FACTOR = 2
 
 
 def worked_milliseconds(line):
@@ -214,8 +216,10 @@ def nothing_holds_a_node(request):
     factor = HELD_BY_LARGEST_DOCUMENTS_FACTOR if request.node.get_closest_marker("largest_documents") else 1
     if lines and not STRICT:
         factor *= slowness()
-    held = [line for line in lines if worked_milliseconds(line) > factor * HELD_MILLISECONDS_MAX]
-    assert not held, "\n".join(held)
+    bound = factor * HELD_MILLISECONDS_MAX
+    held = [line for line in lines if worked_milliseconds(line) > bound]
+    assert all(worked_milliseconds(line) <= HELD_BESIDE_OTHERS_FACTOR * bound for line in held), "\n".join(held)
+    in_time(not held, "\n".join(held))
 
 
 def pytest_configure(config):
