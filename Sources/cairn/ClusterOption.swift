@@ -42,14 +42,17 @@ struct ClusterOption: ParsableArguments {
     private func probe() async throws -> Document {
         let advice =
             "name the client address of a running node, the one that drivers connect to; if it requires TLS, add ?tlsCAFile=FILE"
+        let (began, patience) = (ContinuousClock.now, TimeAmount.milliseconds(1_500))
         let reply: Document
         do throws(ClientError) {
             reply = try await ClusterDiscovery.ask(
                 try .given(address), ["cairnLayout": 1, "$db": "admin"],
-                on: MultiThreadedEventLoopGroup.singleton.next(), timeout: .milliseconds(1_500))
+                on: MultiThreadedEventLoopGroup.singleton.next(), timeout: patience)
         } catch {
             guard error.code == .unreachable else { throw NodeCommandFailure("\(error)") }
-            throw NodeCommandFailure("\(error); if the node is only busy, try again, or else \(advice)")
+            let wasSilent = ContinuousClock.now - began >= Duration(patience)
+            let busy = wasSilent ? "if the node is only busy, try again; if not, " : ""
+            throw NodeCommandFailure("\(error); \(busy)\(advice)")
         }
         guard ClusterLayout(document: reply) != nil || reply["codeName"] == "Unauthorized" else {
             throw NodeCommandFailure("what answered at \(shown) is no Cairn node; \(advice)")

@@ -278,4 +278,6 @@ def test_a_wrong_address_is_answered_in_words_within_two_seconds(shared_cluster)
             began = time.monotonic()
             said = tool(shared_cluster, "node", "drain", 1, f"127.0.0.1:{port}").stdout
             assert "name the client address" in said, said
+            if port == silent.getsockname()[1]:
+                assert "only busy" in said, said
             in_time(time.monotonic() - began < 2, f"it took more than two seconds to say: {said}")
