@@ -24,7 +24,9 @@ final class OpenCursor: Sendable {
     private let reading: Mutex<Reading>
 
     private struct Reading {
-        let stream: any DocumentStream
+        /// Nil once it has ended. Freeing the keys of a long `$in` takes a tenth of a second, so the thread that has
+        /// read it does that, and not the loop that forgets the cursor.
+        var stream: (any DocumentStream)?
         /// Read already, to know that the cursor is not at its end.
         var pending: Document?
         /// The same, outside of memory.
@@ -38,7 +40,9 @@ final class OpenCursor: Sendable {
                 return try laidDown.takePiece().first
             }
             defer { pending = nil }
-            return try pending ?? stream.next()
+            if let document = try pending ?? stream?.next() { return document }
+            stream = nil
+            return nil
         }
     }
 
@@ -86,7 +90,7 @@ final class OpenCursor: Sendable {
                 documents.append(document)
                 bytes += document.byteCount
                 if documents.count >= count {
-                    reading.pending = try reading.stream.next()
+                    reading.pending = try reading.next()
                     return (documents, reading.pending == nil)
                 }
             }
@@ -110,7 +114,7 @@ final class OpenCursor: Sendable {
     @discardableResult
     func rest(mayWrite: Bool = true) throws -> Bool {
         try reading.withLock { reading in
-            let held = reading.stream.heldBytes + (reading.pending?.byteCount ?? 0)
+            let held = (reading.stream?.heldBytes ?? 0) + (reading.pending?.byteCount ?? 0)
             guard let memory, held > Self.unnoticedBytes else { return true }
             if memory.mayRest(held) {
                 reading.restingBytes = held
@@ -125,7 +129,7 @@ final class OpenCursor: Sendable {
             }
             // Time for an answer is no matter here: there is one.
             try WorkMeter(memory: memory, interruption: interruption).run { () throws in
-                try reading.stream.rest(in: spill)
+                try reading.stream?.rest(in: spill)
             }
             return true
         }
@@ -133,7 +137,7 @@ final class OpenCursor: Sendable {
 
     /// Lets the documents that follow cost what they cost.
     func liftLimit() {
-        reading.withLock { $0.stream.liftLimit() }
+        reading.withLock { $0.stream?.liftLimit() }
     }
 }
 
