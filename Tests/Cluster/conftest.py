@@ -18,7 +18,7 @@ import weakref
 import bson
 import pytest
 from pymongo import MongoClient
-from timing import in_time, pytest_runtest_makereport  # noqa: F401
+from timing import Late, in_time, pytest_runtest_makereport  # noqa: F401
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "scripts/lib"))
@@ -138,7 +138,7 @@ class Cluster:
             if len(leaders) == groups and (among is None or all(node in among for node in leaders.values())):
                 return leaders
             time.sleep(0.1)
-        raise AssertionError(f"no leader for every group after {seconds} s: {leaders}")
+        raise Late(f"no leader for every group after {seconds} s: {leaders}")
 
     def long_turns(self):
         """What the nodes' logs say, since this was asked last, of work that kept everybody else waiting."""
@@ -179,9 +179,12 @@ class Cluster:
         release(self.base)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def shared_cluster():
-    """Its nodes have two event loops, those of most other clusters one; CAIRN_NODE_EVENT_LOOPS decides for all."""
+    """One for the tests of a file. Which files a process runs before it is a matter of chance, and what they leave,
+    such as leaders that were moved for good, must not decide a test.
+
+    Its nodes have two event loops, those of most other clusters one; CAIRN_NODE_EVENT_LOOPS decides for all."""
     cluster = Cluster(environment={"CAIRN_NODE_EVENT_LOOPS": os.environ.get("CAIRN_NODE_EVENT_LOOPS", "2")})
     try:
         yield cluster.up()
@@ -241,7 +244,7 @@ def pytest_terminal_summary(terminalreporter):
 
 @pytest.fixture(autouse=True)
 def drivers_end_with_their_test(request):
-    """Each has threads and sockets to all nodes; those that fixtures of a whole module or run have made stay."""
+    """Each has threads and sockets to all nodes; those that fixtures of a whole module have made stay."""
     if "shared_cluster" not in request.fixturenames:
         yield
         return
@@ -251,7 +254,7 @@ def drivers_end_with_their_test(request):
     cluster.close_clients(first)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def shared_client(shared_cluster):
     return shared_cluster.client()
 

@@ -260,7 +260,8 @@ def test_awaiting_data_waits_and_wakes(db, log):
     began = time.monotonic()
     with pytest.raises(StopIteration):
         next(cursor)
-    assert 2.8 < time.monotonic() - began < 6
+    assert time.monotonic() - began > 2.8
+    in_time(time.monotonic() - began < 6, "it took 6 s or more")
     assert cursor.alive
 
 

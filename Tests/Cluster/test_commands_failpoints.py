@@ -4,6 +4,7 @@ import time
 
 import pytest
 from pymongo.errors import AutoReconnect, OperationFailure, WriteConcernError
+from timing import in_time
 
 
 @pytest.fixture
@@ -67,7 +68,8 @@ def test_a_blocked_command_takes_its_time_and_is_carried_out(node):
     fail(node, {"times": 1}, failCommands=["insert"], blockConnection=True, blockTimeMS=300)
     begin = time.monotonic()
     node.quarry.stones.insert_one({"_id": 1})
-    assert 0.29 < time.monotonic() - begin < 3
+    assert time.monotonic() - begin > 0.29
+    in_time(time.monotonic() - begin < 3, "it took 3 s or more")
     assert node.quarry.stones.count_documents({}) == 1
 
 

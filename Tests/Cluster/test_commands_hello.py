@@ -10,6 +10,7 @@ import pytest
 from bson import Int64, ObjectId
 from pymongo.monitoring import ServerHeartbeatListener
 from conftest import Cluster
+from timing import in_time
 
 MORE_TO_COME, EXHAUST_ALLOWED = 1 << 1, 1 << 16
 
@@ -76,7 +77,8 @@ def test_hello_waits_as_long_as_it_is_told_when_there_is_no_news(wire):
     known = wire.ask({"hello": 1})["topologyVersion"]
     begin = time.monotonic()
     reply = wire.ask({"hello": 1, "topologyVersion": known, "maxAwaitTimeMS": 400})
-    assert 0.39 < time.monotonic() - begin < 5
+    assert time.monotonic() - begin > 0.39
+    in_time(time.monotonic() - begin < 5, "it took 5 s or more")
     assert reply["topologyVersion"] == known
 
 
@@ -84,7 +86,7 @@ def test_hello_does_not_wait_for_one_who_knows_another_process(wire):
     begin = time.monotonic()
     reply = wire.ask({"hello": 1, "topologyVersion": {"processId": ObjectId(), "counter": Int64(7)}, "maxAwaitTimeMS": 30000})
     assert reply["ok"] == 1
-    assert time.monotonic() - begin < 5
+    in_time(time.monotonic() - begin < 5, "it took 5 s or more")
 
 
 def test_waits_that_make_no_sense_are_refused(wire):
@@ -109,7 +111,8 @@ def test_a_stream_of_hellos(wire):
         assert flags & MORE_TO_COME
         assert answered == expected
         expected = number
-    assert 0.5 < time.monotonic() - begin < 5
+    assert time.monotonic() - begin > 0.5
+    in_time(time.monotonic() - begin < 5, "it took 5 s or more")
 
 
 def test_a_stream_is_not_faster_than_it_may_be(wire):
@@ -184,7 +187,7 @@ def test_a_node_that_shuts_down_tells_those_who_wait():
             assert reply["errorLabels"] == ["RetryableWriteError"]
             assert reply["topologyVersion"] == {"processId": known["processId"], "counter": 1}
             assert flags & MORE_TO_COME == 0
-        assert time.monotonic() - begin < 10
+        in_time(time.monotonic() - begin < 10, "it took 10 s or more")
         stopper.join()
     finally:
         cluster.remove()

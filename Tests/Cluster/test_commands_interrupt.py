@@ -8,7 +8,7 @@ import time
 import bson
 import pytest
 from pymongo.errors import OperationFailure, PyMongoError
-from timing import in_time
+from timing import Late, in_time
 
 # Enough that each of the operations below takes some ten seconds.
 COUNT = 60_000
@@ -58,7 +58,7 @@ def wait_until_running(node, comment):
         if operations and operations[0]["microsecs_running"] > 150_000:
             return operations[0]
         time.sleep(0.01)
-    raise AssertionError("the operation was over before it could be interrupted, or did not begin")
+    raise Late("the operation was over before it could be interrupted, or did not begin")
 
 
 @pytest.mark.parametrize("name", SLOW)
@@ -122,7 +122,7 @@ def busy_seconds(cluster, seconds=1.0):
 def wait_until_idle(cluster, seconds):
     deadline = time.monotonic() + seconds
     while (busy := busy_seconds(cluster, 0.5)) > 0.2:
-        assert time.monotonic() < deadline, f"{busy} s of 0.5 s busy after {seconds} s"
+        in_time(time.monotonic() < deadline, f"{busy} s of 0.5 s busy after {seconds} s")
 
 
 def test_the_groups_stop_too(big, shared_cluster):

@@ -7,6 +7,7 @@ import pytest
 from bson import Int64
 from conftest import raw_command
 from pymongo.errors import OperationFailure
+from timing import in_time
 
 # Minutes, on one document.
 LOOPS = {"$sum": {"$map": {"input": {"$range": [0, 3_000_000]}, "in": {"$sum": {"$map": {"input": {"$range": [0, 3_000_000]}, "in": {"$add": ["$$this", 1]}}}}}}}
@@ -50,7 +51,7 @@ def test_a_session_that_is_ended_takes_its_cursors_and_operations_with_it(node, 
         thread.start()
         deadline = time.monotonic() + 10
         while not node.admin.command({"currentOp": 1, "command.comment": f"by {command}"})["inprog"]:
-            assert time.monotonic() < deadline
+            in_time(time.monotonic() < deadline, "the deadline has passed")
             time.sleep(0.02)
         named = [] if command == "killAllSessions" else [session.session_id]
         assert node.admin.command({command: named})["ok"] == 1

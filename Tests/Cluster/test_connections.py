@@ -163,7 +163,7 @@ def test_writes_are_carried_out_whose_client_has_gone(address):
     with Connection(address) as connection:
         deadline = time.monotonic() + 20
         while (count := connection.ask({"count": "gone"})["n"]) != 50:
-            assert time.monotonic() < deadline, f"{count} of 50"
+            in_time(time.monotonic() < deadline, f"{count} of 50")
             time.sleep(0.05)
 
 
@@ -277,7 +277,7 @@ def test_nothing_more_is_done_for_a_client_that_does_not_read(address, large):
         slow.socket.sendall(b"".join(message(number, {"find": "large"}) for number in range(1, count + 1)))
         deadline = time.monotonic() + 30
         while unsent(large) == 0:
-            assert time.monotonic() < deadline
+            in_time(time.monotonic() < deadline, "the deadline has passed")
             time.sleep(0.05)
         time.sleep(2)
         assert 5 * MEBIBYTE < unsent(large) < 16 * MEBIBYTE
@@ -302,7 +302,7 @@ def test_clients_that_do_not_read_are_let_go_before_memory_is_full(shared_cluste
             closed = shared_cluster.run("logs", 1).count("does not take its answers")
             if closed >= 10 and held <= 256 * MEBIBYTE:
                 break
-            assert time.monotonic() < deadline, f"{held >> 20} MiB held, {closed} connections closed"
+            in_time(time.monotonic() < deadline, f"{held >> 20} MiB held, {closed} connections closed")
             time.sleep(0.1)
         assert most <= 530 * MEBIBYTE
         assert large.ask({"ping": 1})["ok"] == 1
@@ -318,7 +318,7 @@ def test_a_question_that_waits_for_room_keeps_its_time_limit(address, large):
             connection.socket.sendall(message(1, {"find": "large"}))
         deadline = time.monotonic() + 60
         while unsent(large) <= 256 * MEBIBYTE:
-            assert time.monotonic() < deadline
+            in_time(time.monotonic() < deadline, "the deadline has passed")
             time.sleep(0.01)
         with Connection(address) as late:
             began = time.monotonic()

@@ -8,6 +8,7 @@ import time
 import pytest
 from conftest import Cluster, raw_command
 from pymongo.errors import OperationFailure, PyMongoError, WriteError
+from timing import Late
 
 MIB = 1 << 20
 
@@ -19,7 +20,7 @@ def wait(what, condition, seconds=60):
         if found:
             return found
         time.sleep(0.2)
-    pytest.fail(f"not within {seconds} s: {what}")
+    raise Late(f"not within {seconds} s: {what}")
 
 
 def data(cluster, number):

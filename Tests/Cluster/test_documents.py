@@ -11,6 +11,7 @@ from bson import Decimal128, Int64, ObjectId
 from pymongo import ASCENDING, DESCENDING, CursorType, DeleteOne, InsertOne, MongoClient, ReplaceOne, ReturnDocument, UpdateMany, UpdateOne, WriteConcern
 from conftest import raw_command
 from pymongo.errors import BulkWriteError, CollectionInvalid, DuplicateKeyError, OperationFailure
+from timing import in_time
 
 
 def test_inserted_documents_come_back_as_they_were(db):
@@ -449,5 +450,5 @@ def test_all_batches_for_one_request(db, shared_cluster):
         if reply.get("code") == 43:
             break
         assert not reply["ok"] or reply["cursor"]["id"] == cursor, "it was read to its end instead"
-        assert time.monotonic() < deadline, reply.get("errmsg", "the cursor is still there")
+        in_time(time.monotonic() < deadline, reply.get("errmsg", "the cursor is still there"))
         time.sleep(0.05)

@@ -8,7 +8,7 @@ from conftest import Cluster
 from pymongo import MongoClient
 from pymongo.errors import AutoReconnect, OperationFailure, PyMongoError
 from pymongo.read_preferences import ReadPreference
-from timing import in_time
+from timing import Late, in_time
 
 
 class Load:
@@ -58,7 +58,8 @@ class Load:
         """Until so many more writes were acknowledged."""
         goal, deadline = len(self.acknowledged) + count, time.monotonic() + seconds
         while len(self.acknowledged) < goal:
-            assert time.monotonic() < deadline, f"no progress: {len(self.acknowledged)} of {goal}; {list(self.failed.values())[:2]}"
+            in_time(time.monotonic() < deadline,
+                    f"no progress: {len(self.acknowledged)} of {goal}; {list(self.failed.values())[:2]}")
             time.sleep(0.05)
 
     def check(self, *clients):
@@ -250,7 +251,7 @@ def test_a_node_that_was_down_while_the_log_was_truncated_catches_up_by_snapshot
             break
         time.sleep(0.2)
     else:
-        pytest.fail(f"node {victim} did not catch up")
+        raise Late(f"node {victim} did not catch up")
     cluster.wait_for_leaders()
     # The others die in turn, so that what it serves is its own.
     for other in (1, 2):

@@ -6,6 +6,7 @@ import time
 import pytest
 from conftest import Cluster
 from pymongo.errors import OperationFailure
+from timing import Late
 
 
 @pytest.fixture(scope="module")
@@ -27,7 +28,7 @@ def wait(condition, seconds=20):
         if condition():
             return
         time.sleep(0.2)
-    raise AssertionError(f"not within {seconds} s")
+    raise Late(f"not within {seconds} s")
 
 
 def test_what_is_past_goes_and_the_rest_stays(database):

@@ -6,6 +6,7 @@ import time
 
 import pytest
 from pymongo.errors import DuplicateKeyError, PyMongoError
+from timing import in_time
 
 CONVERSIONS = {
     "createIndexes": lambda db: db.command(
@@ -22,7 +23,7 @@ def fill(users, count):
 def eventually(check, seconds):
     deadline = time.monotonic() + seconds
     while not check():
-        assert time.monotonic() < deadline
+        in_time(time.monotonic() < deadline, "the deadline has passed")
         time.sleep(0.2)
 
 

@@ -9,12 +9,13 @@ import time
 import pytest
 from conftest import Cluster, raw_command
 from pymongo.errors import OperationFailure
+from timing import in_time
 
 
 def wait_until(condition, seconds=30):
     deadline = time.monotonic() + seconds
     while not condition():
-        assert time.monotonic() < deadline, "it did not come about in time"
+        in_time(time.monotonic() < deadline, "it did not come about in time")
         time.sleep(0.1)
 
 

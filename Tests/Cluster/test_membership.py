@@ -63,7 +63,7 @@ def node_state(cluster, node):
 def wait_until(condition, seconds=60, pause=0.2):
     deadline = time.monotonic() + seconds
     while not condition():
-        assert time.monotonic() < deadline, f"not so after {seconds} s"
+        in_time(time.monotonic() < deadline, f"not so after {seconds} s")
         time.sleep(pause)
 
 

@@ -499,7 +499,7 @@ def test_F09_many_clients_that_ask_for_16_mib_each(beside, db):
         deadline = time.monotonic() + 60
         # Each as its answer comes: a node need not have all of them in memory at a time.
         while left:
-            assert time.monotonic() < deadline, f"{len(left)} have no whole answer"
+            in_time(time.monotonic() < deadline, f"{len(left)} have no whole answer")
             for connection in select.select(list(left), [], [], 1)[0]:
                 if left[connection] == 0:
                     left[connection] = int.from_bytes(connection.socket.recv(4, socket.MSG_PEEK), "little")

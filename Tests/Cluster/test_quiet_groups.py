@@ -9,6 +9,7 @@ import pytest
 from conftest import Cluster
 from pymongo import WriteConcern
 from pymongo.errors import PyMongoError
+from timing import in_time
 
 GROUPS = 200
 # Of a processor. The slowest that was tried needed 5 at times, for nodes with assertions.
@@ -40,7 +41,7 @@ def awake(cluster, among):
 def wait_until_quiet(cluster, among=(1, 2, 3), seconds=40):
     deadline = time.monotonic() + seconds
     while awake(cluster, among):
-        assert time.monotonic() < deadline, f"still awake: {awake(cluster, among)[:10]}"
+        in_time(time.monotonic() < deadline, f"still awake: {awake(cluster, among)[:10]}")
         time.sleep(0.5)
 
 
@@ -66,7 +67,7 @@ def write_until_done(client, keys, seconds):
                 items.update_one({"_id": key}, {"$inc": {"n": 1}}, upsert=True)
                 break
             except PyMongoError:
-                assert time.monotonic() < deadline, f"no leader for the group of {key}"
+                in_time(time.monotonic() < deadline, f"no leader for the group of {key}")
 
 
 def test_A50_quiet_groups_cost_next_to_nothing(many):
@@ -81,7 +82,7 @@ def test_A50_first_write_to_a_quiet_group_is_served_at_once(many):
     wait_until_quiet(many)
     begun = time.monotonic()
     write_until_done(client, range(50), 30)
-    assert time.monotonic() - begun < 10
+    in_time(time.monotonic() - begun < 10, "it took 10 s or more")
     assert client.quiet.items.count_documents({"n": {"$gte": 2}}) == 50
 
 

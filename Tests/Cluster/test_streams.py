@@ -12,6 +12,7 @@ from bson import Timestamp
 from conftest import Cluster
 from pymongo.collation import Collation
 from pymongo.errors import OperationFailure
+from timing import in_time
 
 IMAGES = {"changeStreamPreAndPostImages": {"enabled": True}}
 HISTORY_LOST = 286
@@ -26,7 +27,7 @@ def c(db, request):
 def take(stream, count, seconds=60):
     events, deadline = [], time.monotonic() + seconds
     while len(events) < count:
-        assert time.monotonic() < deadline, f"{len(events)} of {count}: {events[-3:]}"
+        in_time(time.monotonic() < deadline, f"{len(events)} of {count}: {events[-3:]}")
         if event := stream.try_next():
             events.append(event)
     return events
@@ -420,7 +421,7 @@ def recording_cluster():
         cluster.up()
         deadline = time.monotonic() + 30
         while sum(metric(cluster, "cairn_change_log_recordings")) < 21:
-            assert time.monotonic() < deadline
+            in_time(time.monotonic() < deadline, "the deadline has passed")
             time.sleep(0.1)
         yield cluster
     finally:

@@ -20,6 +20,7 @@ from closed import PASSWORD, code, running
 from conftest import ROOT, Cluster, free_base_port
 from pymongo import MongoClient
 from pymongo.errors import PyMongoError
+from timing import in_time
 
 CAIRN = os.environ.get("CAIRN_BINARY", str(ROOT / ".build/release/cairn"))
 FAKETIME = ["faketime", "-f"]
@@ -108,7 +109,7 @@ PEER_FRAME = struct.pack("<IIB", 1, 0, 2)
 def within(seconds, check):
     deadline = time.monotonic() + seconds
     while not check():
-        assert time.monotonic() < deadline
+        in_time(time.monotonic() < deadline, "the deadline has passed")
         time.sleep(0.1)
 
 

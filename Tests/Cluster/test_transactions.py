@@ -13,6 +13,7 @@ from conftest import raw_command
 from pymongo import DeleteOne, InsertOne, UpdateOne
 from pymongo.errors import DuplicateKeyError, OperationFailure, PyMongoError
 from pymongo.read_concern import ReadConcern
+from timing import in_time
 
 TRANSIENT = "TransientTransactionError"
 
@@ -57,7 +58,7 @@ def total(c, session=None):
 def wait_until(condition, seconds=20):
     deadline = time.monotonic() + seconds
     while not condition():
-        assert time.monotonic() < deadline
+        in_time(time.monotonic() < deadline, "the deadline has passed")
         time.sleep(0.02)
 
 

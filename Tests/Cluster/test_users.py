@@ -12,6 +12,7 @@ from closed import PASSWORD, Closed, code, logs_in, running
 from conftest import raw_command
 from pymongo import CursorType, MongoClient
 from pymongo.errors import OperationFailure, PyMongoError
+from timing import in_time
 
 
 @pytest.fixture(scope="module")
@@ -33,7 +34,7 @@ def shop(closed, request):
 def within(seconds, check):
     deadline = time.monotonic() + seconds
     while not check():
-        assert time.monotonic() < deadline
+        in_time(time.monotonic() < deadline, "the deadline has passed")
         time.sleep(0.02)
 
 

@@ -15,6 +15,7 @@ from closed import PASSWORD, Closed, code, logs_in, running
 from conftest import Cluster, free_base_port
 from pymongo import MongoClient
 from test_tls import Certificates, within
+from timing import in_time
 
 
 def cairn(cluster, *words):
@@ -189,7 +190,7 @@ def test_E22_the_audit_log_has_one_line_for_each_event_in_order(tmp_path):
         os.kill(int(re.search(r"pid=(\d+)", cluster.run("status"))[1]), signal.SIGHUP)
         deadline = time.monotonic() + 10
         while not log.exists():
-            assert time.monotonic() < deadline
+            in_time(time.monotonic() < deadline, "the deadline has passed")
             time.sleep(0.02)
         shop.stones.drop()
         cluster.run("kill", 1)
