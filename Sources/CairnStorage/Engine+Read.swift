@@ -118,7 +118,8 @@ extension Engine {
         // Mostly none is left, and no entry has to be looked up in them.
         let covering = RangeTombstones(tombstones)
         return EngineIterator(
-            engine: self, view: view, children: children, tombstones: covering, lower: lower, upper: upper, version: at)
+            engine: self, view: view, children: children, tombstones: covering, lower: lower, upper: upper, version: at,
+            passedAtOnce: options.passedAtOnce)
     }
 
     /// What a walk over `lower ..< upper` merges, the newest first: memtables, and the tables that `isWanted`.

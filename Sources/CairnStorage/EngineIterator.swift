@@ -27,10 +27,23 @@ public final class EngineIterator {
     /// After so many entries of one key that nobody sees, a search is cheaper than another step.
     private static let stepsMax = 8
 
+    /// Whether the last move is not done, because it has passed as many entries as ``IteratorOptions/passedAtOnce``
+    /// allows. It stands on nothing then; ``resume()`` goes on with the move.
+    public var isPaused: Bool { pause != nil }
+    private var pause: Pause?
+    private let passedAtOnce: Int
+
+    private enum Pause {
+        /// Within the entries of `savedKey`, if they are being skipped.
+        case forward(isSkipping: Bool)
+        case backward
+    }
+
     init(
         engine: Engine, view: ReadView, children: [InternalIterator], tombstones: RangeTombstones, lower: [UInt8]?,
-        upper: [UInt8]?, version: UInt64
+        upper: [UInt8]?, version: UInt64, passedAtOnce: Int
     ) {
+        self.passedAtOnce = max(1, passedAtOnce)
         self.engine = engine
         self.view = view
         merged = children.count == 1 ? children[0] : MergingIterator(children)
@@ -154,6 +167,17 @@ public final class EngineIterator {
         try findBackward()
     }
 
+    /// Goes on with a move that has paused; see ``isPaused``. It may pause again.
+    public func resume() throws(StorageError) {
+        guard let pause else { preconditionFailure("the iterator has not paused") }
+        self.pause = nil
+        try checkOpen()
+        switch pause {
+        case .forward(let isSkipping): try findForward(skippingSaved: isSkipping)
+        case .backward: try findBackward()
+        }
+    }
+
     // MARK: - Finding what the version sees
 
     private func begin(forward: Bool) throws(StorageError) {
@@ -161,6 +185,7 @@ public final class EngineIterator {
         isForward = forward
         standsOnEntry = false
         shownKey = nil
+        pause = nil
     }
 
     private func checkOpen() throws(StorageError) {
@@ -182,9 +207,12 @@ public final class EngineIterator {
         standsOnEntry = false
         var isSkipping = skippingSaved
         var steps = 0
+        var left = passedAtOnce
         let (merged, savedKey) = (merged, savedKey)
         while merged.isValid {
             if let upper, upper.withBorrowedBytes({ merged.key.compare($0) >= 0 }) { return }
+            guard left > 0 else { return pause = .forward(isSkipping: isSkipping) }
+            left &-= 1
             if isSkipping, merged.key.isEqual(to: savedKey.view) {
                 steps += 1
                 if steps > Self.stepsMax {
@@ -220,18 +248,26 @@ public final class EngineIterator {
 
     private func findBackward() throws(StorageError) {
         standsOnEntry = false
+        var left = passedAtOnce
         while merged.isValid {
             if let lower, lower.withBorrowedBytes({ merged.key.compare($0) < 0 }) { return }
+            guard left > 0 else { return pause = .backward }
             saveKey()
             // Backward the versions of a key ascend: the last one that is not too new is what the reader sees.
             var seen: (version: UInt64, kind: EntryKind)?
+            var steps = 0
             repeat {
-                if merged.version <= version {
+                steps += 1
+                let isLongHistory = steps > Self.stepsMax
+                if isLongHistory { try merged.seek(to: savedKey.view, version) }
+                let isOfKey = !isLongHistory || merged.isValid && merged.key.isEqual(to: savedKey.view)
+                if isOfKey, merged.version <= version {
                     seen = (merged.version, merged.kind)
                     savedValue = merged.kind == .put ? merged.value() : []
                 }
-                try merged.previous()
+                if isLongHistory { try merged.seek(before: savedKey.view, .max) } else { try merged.previous() }
             } while merged.isValid && merged.key.isEqual(to: savedKey.view)
+            left &-= steps
             if let seen, seen.kind == .put, !isDeleted(savedKey.view, seen.version) {
                 standsOnEntry = true
                 return

@@ -140,6 +140,10 @@ public struct IteratorOptions: Hashable, Sendable {
     /// Keep the blocks that are read; a long scan that should not push others out turns it off.
     public var fillsCache = true
 
+    /// About so many entries that are not shown, deletions and other versions, are passed before a move pauses. There
+    /// may be millions between two keys. Whoever sets this asks ``EngineIterator/isPaused`` after each move.
+    public var passedAtOnce = Int.max
+
     public init() {}
 }
 
