@@ -12,6 +12,8 @@ extension DataGroup {
         var startsAt: UInt64 = 0
         /// Steps that are still to be asked for in this pass.
         var steps: [(collection: CollectionID, epoch: UInt64, index: IndexID, afterSeconds: Int64)] = []
+        /// Where the first of them goes on, so that it does not pass all that was deleted before it.
+        var resume: Binary?
         /// Whether a step has no answer yet.
         var isUnderWay = false
         /// In the place of ``DataGroupOptions/expirySleepMilliseconds``.
@@ -36,7 +38,7 @@ extension DataGroup {
         if expiry.steps.isEmpty, now >= expiry.startsAt {
             expiry.startsAt =
                 now &+ UInt64(max(0, expiry.sleepMilliseconds ?? options.expirySleepMilliseconds)) * 1_000_000
-            expiry.steps = database.expiringIndexes
+            (expiry.steps, expiry.resume) = (database.expiringIndexes, nil)
         }
         runExpiryStep()
     }
@@ -49,19 +51,20 @@ extension DataGroup {
         let request = GroupRequest(
             .expireDocuments, collection: step.collection, epoch: step.epoch,
             body: ExpireDocumentsBody(
-                index: step.index, beforeMilliseconds: before, documentsMax: options.expiryStepDocuments
+                index: step.index, beforeMilliseconds: before, documentsMax: options.expiryStepDocuments,
+                resume: expiry.resume
             ).document)
         execute(request) { [weak self] result in
             guard let self else { return }
             expiry.isUnderWay = false
-            var hasMore = false
+            expiry.resume = nil
             if case .success(let reply) = result {
                 expiry.deleted += ExpireDocumentsReply(reply.body).deleted
-                hasMore = ExpireDocumentsReply(reply.body).hasMore
+                expiry.resume = ExpireDocumentsReply(reply.body).next
             }
             // An index that is gone, changed or out of reach is met again in the next pass, as it is then. The next
             // step is asked for with the next tick, or at once while there is something to delete.
-            if !hasMore, !expiry.steps.isEmpty { expiry.steps.removeFirst() }
+            if expiry.resume == nil, !expiry.steps.isEmpty { expiry.steps.removeFirst() }
             nextExpiryStep()
         }
     }

@@ -17,7 +17,7 @@ import Testing
         let body: Document = [
             "index": Value(index), "before": .date(milliseconds: before), "limit": Value(limit),
         ]
-        return try group.run(group.request(.expireDocuments, body)).body
+        return try group.run(group.request(.expireDocuments, body)).body.removing("next")
     }
 
     @Test(arguments: [1, -1])
@@ -79,6 +79,23 @@ import Testing
         #expect(try step(group, before: 5, limit: 10) == ["n": 10, "more": true])
         #expect(try step(group, before: 5, limit: 10) == ["n": 5, "more": false])
         #expect(try group.find([:]).isEmpty)
+    }
+
+    /// Dates are alike in fives, so steps end amid them. What comes to lie before the last step is the next pass's.
+    @Test(arguments: [1, -1]) func aStepGoesOnWhereTheLastHasEnded(direction: Int) throws {
+        let group = try TestGroup()
+        try group.start([Self.expiring(["t": Value(direction)])])
+        for id in 0..<25 { try group.insert(["_id": Value(id), "t": .date(milliseconds: Int64(10 + id / 5))]) }
+        var (counts, resume): ([Int64], Binary?) = ([], nil)
+        repeat {
+            let body = ExpireDocumentsBody(index: IndexID(1), beforeMilliseconds: 99, documentsMax: 7, resume: resume)
+            let reply = ExpireDocumentsReply(try group.run(group.request(.expireDocuments, body.document)).body)
+            if counts.isEmpty { try group.insert(["_id": "late", "t": .date(milliseconds: 1)]) }
+            counts.append(reply.deleted)
+            resume = reply.next
+        } while resume != nil && counts.count < 10
+        #expect(try counts == [7, 7, 7, 4] && group.ids([:]) == ["late"], "\(counts)")
+        #expect(try step(group, before: 99) == ["n": 1, "more": false])
     }
 
     @Test func aPartialIndexExpiresOnlyWhatIsInIt() throws {

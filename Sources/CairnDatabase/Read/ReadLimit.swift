@@ -19,11 +19,14 @@ final class ReadLimit {
     /// Documents and index entries that may still be looked at.
     private(set) var documentsLeft: Int
     private let isMetered: Bool
+    private let isOfWrite: Bool
 
     /// - Parameters:
     ///   - documents: documents and index entries that may be looked at.
     ///   - isMetered: whether they count as steps of the run at hand.
-    init(mayUseDisk: Bool = false, documents: Int = .max, isMetered: Bool = false) {
+    ///   - isOfWrite: whether it is that of an evaluation, which cannot begin anew elsewhere once it may use the disk.
+    init(mayUseDisk: Bool = false, documents: Int = .max, isMetered: Bool = false, isOfWrite: Bool = false) {
+        self.isOfWrite = isOfWrite
         self.mayUseDisk = mayUseDisk
         documentsLeft = documents
         self.isMetered = isMetered
@@ -37,6 +40,19 @@ final class ReadLimit {
         // All at once, which spares each of them the way to the meter.
         if documentsLeft & 127 == 0, isMetered { try WorkMeter.count(128 * Self.stepsOfDocument) }
     }
+
+    /// Counts ``passedAtOnce`` entries that lay between two keys: deletions, and versions that the read does not see.
+    func countPassed() throws {
+        // A write is not refused for what others have deleted.
+        if isOfWrite, mayUseDisk { return }
+        let documents = Self.passedAtOnce / Self.stepsOfDocument
+        guard documentsLeft >= documents else { throw Reached() }
+        documentsLeft -= documents
+        if isMetered { try WorkMeter.count(Self.passedAtOnce) }
+    }
+
+    /// Each takes about a step.
+    static let passedAtOnce = 512
 
     /// What it takes to find a document or an index entry.
     private static let stepsOfDocument = 4

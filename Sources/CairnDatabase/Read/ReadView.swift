@@ -32,17 +32,12 @@ struct ReadView {
 
     /// The keys from `lower` up to, and without, `upper`, in order or in reverse.
     func range(lower: ArraySlice<UInt8>, upper: ArraySlice<UInt8>, descending: Bool = false) throws -> RangeCursor {
-        RangeCursor(
-            iterator: try iterator(lower: lower, upper: upper), tables: layers?.tables ?? [], lower: lower,
-            upper: upper,
-            descending: descending)
-    }
-
-    /// The keys that the engine has from `lower` up to, and without, `upper`.
-    func iterator(lower: ArraySlice<UInt8>, upper: ArraySlice<UInt8>) throws -> EngineIterator {
         var options = IteratorOptions()
+        options.passedAtOnce = ReadLimit.passedAtOnce
         if let limit, !limit.mayUseDisk { options.mode = .cacheOnly }
-        return try engine.makeIterator(lower: lower, upper: upper, at: version, options: options)
+        return RangeCursor(
+            iterator: try engine.makeIterator(lower: lower, upper: upper, at: version, options: options),
+            tables: layers?.tables ?? [], lower: lower, upper: upper, descending: descending, limit: limit)
     }
 
     /// How far a walk over the records has come at `key`, in slots that lie behind it. Where they are in another order, it is
@@ -77,6 +72,8 @@ final class RangeCursor {
     private let lower: ArraySlice<UInt8>
     private let upper: ArraySlice<UInt8>
     private let descending: Bool
+    /// Is told of what is passed over; those who ask for keys count them.
+    private let limit: ReadLimit?
     private var isStarted = false
     /// Whether ``iterator`` stands on the current key, so that it has to move on.
     private var iteratorIsCurrent = false
@@ -105,8 +102,9 @@ final class RangeCursor {
 
     init(
         iterator: EngineIterator, tables: [TipTable], lower: ArraySlice<UInt8>, upper: ArraySlice<UInt8>,
-        descending: Bool
+        descending: Bool, limit: ReadLimit?
     ) {
+        self.limit = limit
         self.iterator = iterator
         self.tables = tables
         self.lower = lower
@@ -129,7 +127,19 @@ final class RangeCursor {
             if descending { try iterator.previous() } else { try iterator.next() }
             iteratorIsCurrent = false
         }
-        return tables.isEmpty ? takeFromEngine() : try merge()
+        return tables.isEmpty ? try takeFromEngine() : try merge()
+    }
+
+    /// Whether the engine has another key, once its iterator has ended the move that it began.
+    @inline(__always)
+    private func engineHasKey() throws -> Bool { try iterator.isValid || finishMove() }
+
+    private func finishMove() throws -> Bool {
+        while iterator.isPaused {
+            try limit?.countPassed()
+            try iterator.resume()
+        }
+        return iterator.isValid
     }
 
     /// Moves on so that the next key is the first at or after `target` (at or before it, when descending). Only forward
@@ -152,13 +162,14 @@ final class RangeCursor {
     }
 
     @inline(__always)
-    private func takeFromEngine() -> Bool {
-        guard iterator.isValid else { return false }
+    private func takeFromEngine() throws -> Bool {
+        guard try engineHasKey() else { return false }
         iteratorIsCurrent = true
         return true
     }
 
     private func merge() throws -> Bool {
+        var deletions = 0
         while true {
             var best: ArraySlice<UInt8>?
             var bestTable: Int?
@@ -169,9 +180,9 @@ final class RangeCursor {
                 best = entry.key[...]
                 bestTable = index
             }
-            if iterator.isValid {
+            if try engineHasKey() {
                 let engineKey = iterator.key
-                if best.map({ isBefore(engineKey, $0) }) ?? true { return takeFromEngine() }
+                if best.map({ isBefore(engineKey, $0) }) ?? true { return try takeFromEngine() }
             }
             guard let best, let bestTable, let winner = entry(at: bestTable) else { return false }
             if iterator.isValid, ByteOrder.compare(iterator.key, best) == 0 {
@@ -180,7 +191,11 @@ final class RangeCursor {
             for index in places.indices {
                 if let entry = entry(at: index), ByteOrder.compare(entry.key[...], best) == 0 { step(index) }
             }
-            guard let value = winner.value else { continue }
+            guard let value = winner.value else {
+                deletions += 1
+                if deletions.isMultiple(of: ReadLimit.passedAtOnce) { try limit?.countPassed() }
+                continue
+            }
             tipKey = best
             tipValue = value
             return true

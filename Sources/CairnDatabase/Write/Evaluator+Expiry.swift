@@ -4,13 +4,16 @@ import CairnStorage
 
 /// One bounded step of deleting the documents whose time is over, as an index says.
 ///
-/// The index's entries are in the order of dates, so what is past lies together at one end: a step costs as much as it
-/// deletes. Of an array each date has an entry, so the earliest decides. What is no date lies elsewhere and stays.
+/// The index's entries are in the order of dates, so what is past lies together at one end: a step reads what it
+/// deletes, and goes on where the one before it has ended. The first of a pass comes by the deletions of former passes;
+/// where those are many, its preparation does. Of an array each date has an entry, so the earliest decides. What is no
+/// date lies elsewhere and stays.
 struct Expiry {
     let collection: CollectionState
     let index: IndexState
     let beforeMilliseconds: Int64
     let documentsMax: Int
+    private let resume: [UInt8]?
 
     /// - Returns: nil when the index is not there, is not filled yet or deletes nothing.
     init?(_ request: GroupRequest, in collection: CollectionState) throws {
@@ -25,21 +28,28 @@ struct Expiry {
         self.index = index
         beforeMilliseconds = before
         documentsMax = asked.documentsMax
+        resume = asked.resume.map { Array($0.data) }
     }
 
-    /// The documents that are to go in this step, and whether there are more.
-    func records(
-        _ view: ReadView, bytesMax: Int
-    ) throws -> (records: [(key: [UInt8], document: Document)], hasMore: Bool) {
+    /// The documents that are to go in one step, and whether there are more.
+    typealias Step = (records: [Found], hasMore: Bool)
+    typealias Found = (key: [UInt8], document: Document, entry: [UInt8])
+
+    func records(_ view: ReadView, bytesMax: Int) throws -> Step {
         let past: Document = [index.paths[0]: ["$lte": .date(milliseconds: beforeMilliseconds)]]
-        let bounds = IndexBounds(index, try Filter(parsing: past))
+        var bounds = IndexBounds(index, try Filter(parsing: past))
+        if let resume, bounds.hasRange, let range = bounds.ranges.first, bounds.ranges.count == 1,
+            range.lower.lexicographicallyPrecedes(resume), resume.lexicographicallyPrecedes(range.upper)
+        {
+            if index.descending[0] { bounds.ranges[0].upper = resume } else { bounds.ranges[0].lower = resume + [0] }
+        }
         let source = RecordSource(
             view: view, collection: collection, access: .index(index, bounds, descending: index.descending[0]))
-        var records: [(key: [UInt8], document: Document)] = []
+        var records: [Found] = []
         var bytes = 0
         while try source.next() {
             if records.count == documentsMax || bytes >= bytesMax { return (records, true) }
-            records.append((source.key, source.document))
+            records.append((source.key, source.document, index.isClustered ? source.key : Array(source.entry)))
             bytes += source.document.byteCount
         }
         return (records, false)
@@ -52,24 +62,28 @@ extension Evaluator {
         _ request: GroupRequest, _ collection: CollectionState, _ context: EvaluationContext
     ) throws -> GroupReply {
         guard let expiry = try Expiry(request, in: collection) else {
-            return GroupReply(ExpireDocumentsReply(deleted: 0, hasMore: false))
+            return GroupReply(ExpireDocumentsReply(deleted: 0, next: nil))
         }
         // All are read before the first goes: a read that needs the disk puts the request aside while nothing is written.
-        let (records, hasMore) = try expiry.records(view, bytesMax: options.proposalBytesMax)
+        let (records, hasMore) = try prepared?.expired ?? expiry.records(view, bytesMax: options.proposalBytesMax)
+        // What was written since its preparation may have a later date. If not, the next pass takes it.
+        let isStillPast = try records.map { try prepared?.expired == nil || view.get($0.key[...]) == $0.document.bytes }
         var (passed, removed) = (0, 0)
         // The next step reads the rest again, so an eighth goes however long that takes.
-        while passed < records.count, removed <= records.count / 8 || !isShareOver {
+        while passed < records.count, passed <= records.count / 8 || !isShareOver {
+            defer { passed += 1 }
+            guard isStillPast[passed] else { continue }
             do {
                 try remove(records[passed].document, record: records[passed].key, from: collection)
                 removed += 1
             } catch is Locked {
-                // Its transaction may give it a later date. If not, the next pass takes it.
+                // The same holds for what a transaction has written.
             }
-            passed += 1
         }
         if isBatchFull { closeBatch(nowMilliseconds: context.nowMilliseconds) }
+        let goesOn = passed > 0 && (hasMore || passed < records.count)
         return GroupReply(
-            ExpireDocumentsReply(deleted: removed, hasMore: removed > 0 && (hasMore || passed < records.count)))
+            ExpireDocumentsReply(deleted: removed, next: goesOn ? Binary(records[passed - 1].entry) : nil))
     }
 }
 

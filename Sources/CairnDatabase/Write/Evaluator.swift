@@ -69,7 +69,7 @@ final class Evaluator {
             engine: engine, version: transaction?.snapshot, layers: transaction?.layers ?? tip.layers, limit: limit)
     }
     /// Forbids the disk to a request that can still be put aside: one in mode `cacheOnly` that has written nothing.
-    let limit = ReadLimit(mayUseDisk: true, isMetered: true)
+    let limit = ReadLimit(mayUseDisk: true, isMetered: true, isOfWrite: true)
     /// Counts the steps of the request at hand.
     private var meter = WorkMeter()
     /// What was found out about it beforehand.

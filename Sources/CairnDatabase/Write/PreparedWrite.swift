@@ -17,6 +17,8 @@ public struct PreparedWrite: Sendable {
     var matches: (statement: Int, found: Matches)?
     /// Where the documents are that statements about one each mean.
     var found: [Int: FoundRecords] = [:]
+    /// The documents whose time was over, if it is to delete those.
+    var expired: Expiry.Step?
     /// What takes long to work out from their documents.
     var done: [Int: [DocumentWork.Kind: DocumentWork.Done]] = [:]
     /// How often the same statement was prepared. After a few times the write goes on wherever it leads: its documents

@@ -6,12 +6,12 @@ extension WritePreparation {
     /// Errors are left to the evaluation, which meets them again and reports them.
     ///
     /// - Returns: whether the request is such work.
-    func readForUpkeep() -> Bool {
+    func readForUpkeep(_ prepared: inout PreparedWrite) -> Bool {
         switch (request.operation, collection) {
         case (.expireSessions, _): try? readSessionRecords()
         case (.buildIndex, let collection?): try? readForIndexBuild(of: collection)
         case (.expireDocuments, let collection?):
-            _ = try? Expiry(request, in: collection)?.records(
+            prepared.expired = try? Expiry(request, in: collection)?.records(
                 ReadView(engine: engine, version: nil), bytesMax: options.proposalBytesMax)
         case (.adopt, let collection?):
             for key in request.documents.compactMap({ $0["k"]?.asBinary }) {

@@ -114,7 +114,7 @@ struct WritePreparation: Sendable {
         prepared.found = [:]
         prepared.done = [:]
         if let collection { _ = try? engine.get(CollectionTotals.key(collection.id)[...]) }
-        if readForUpkeep() {
+        if readForUpkeep(&prepared) {
             prepared.rounds = Self.roundsMax
             return
         }

@@ -68,17 +68,21 @@ package struct ExpireDocumentsBody: OperationBody {
 
     package init(_ document: Document) { self.document = document }
 
-    package init(index: IndexID, beforeMilliseconds: Int64, documentsMax: Int) {
-        document = [
+    package init(index: IndexID, beforeMilliseconds: Int64, documentsMax: Int, resume: Binary?) {
+        var body: Document = [
             "index": .int32(Int32(index.rawValue)), "before": .date(milliseconds: beforeMilliseconds),
             "limit": .int32(Int32(clamping: documentsMax)),
         ]
+        if let resume { body.append("after", .binary(resume)) }
+        document = body
     }
 
     package var index: IndexID? { index("index") }
     /// A document goes when one of the dates in its field is at or before this one.
     package var beforeMilliseconds: Int64? { if case .date(let date)? = document["before"] { date } else { nil } }
     package var documentsMax: Int { min(max(document["limit"]?.intExactly ?? 1_000, 1), 100_000) }
+    /// The entry of the index that the step before has come to.
+    package var resume: Binary? { document["after"]?.asBinary }
 }
 
 /// What came of one such step.
@@ -87,10 +91,14 @@ package struct ExpireDocumentsReply: OperationBody {
 
     package init(_ document: Document) { self.document = document }
 
-    package init(deleted: Int, hasMore: Bool) { document = ["n": .int32(Int32(deleted)), "more": .bool(hasMore)] }
+    /// - Parameter next: where the next step is to go on; nil when there is no more.
+    package init(deleted: Int, next: Binary?) {
+        let body: Document = ["n": .int32(Int32(deleted)), "more": .bool(next != nil)]
+        document = next.map { body.appending("next", .binary($0)) } ?? body
+    }
 
     package var deleted: Int64 { number("n") }
-    package var hasMore: Bool { document["more"]?.asBool ?? false }
+    package var next: Binary? { document["next"]?.asBinary }
 }
 
 /// Asks for one step of forgetting old retryable writes. Times are milliseconds since 1970.
