@@ -76,6 +76,26 @@ struct FaultTests {
         }
     }
 
+    /// It began the short way, under a number of the router's, which the long way has to go on with.
+    @Test func C12_aLostAnswerAndANewEpochTogetherChangeANamedDocumentOnce() async throws {
+        let cluster = try TestCluster(groups: 6, routers: 2)
+        #expect(try await cluster.insert("a", numbers(10))["n"] == 10)
+        var isLost = false
+        cluster.losesAnswer = { request, group in
+            guard !isLost, group != .meta, request.operation == .update else { return false }
+            isLost = true
+            return true
+        }
+        let body: Document = ["update": "a", "updates": [["q": ["_id": 0], "u": ["$inc": ["x": 1]]]]]
+        let replies = try await cluster.runTogether([ClientCommand(name: "update", database: "test", body: body)]) {
+            while !isLost { await Task.yield() }
+            let newEpoch: Document = ["collMod": "a", "validator": ["x": ["$ne": -1]]]
+            _ = await cluster.routers[1].run(ClientCommand(name: "collMod", database: "test", body: newEpoch))
+        }
+        #expect(replies[0]["nModified"] == 1, "\(replies[0])")
+        #expect(try await cluster.all("a", filter: ["_id": 0]) == [["_id": 0, "x": 1]])
+    }
+
     @Test func C11_aRepeatedCommandIsAnsweredAndNotCarriedOutAgain() async throws {
         let cluster = try TestCluster(groups: 6, routers: 2)
         let insert: Document = ["insert": "a", "documents": .array(BSONArray(numbers(60).map { .document($0) }))]

@@ -9,7 +9,7 @@ extension Router {
             try Router.updateStatements(of: command)
         }
         let variables = try await variables(of: command)
-        let stamp = command.session ?? caller.takeSession()
+        let stamp = command.session ?? command.routersStamp ?? caller.takeSession()
         defer { if command.session == nil { caller.giveBack(stamp) } }
         let writer = StatementWriter(
             router: self, operation: .update, namespace: namespace, stamp: stamp, variables: variables,
