@@ -114,27 +114,32 @@ final class TransactionAttempt: Sendable {
         (self.session, self.number, self.isolation, self.sessions) = (session, number, isolation, sessions)
     }
 
-    private func stamped(_ command: Document) -> Document {
-        command.appending("lsid", ["id": .binary(session)]).appending("txnNumber", .int64(number))
-            .appending("autocommit", false)
+    private func stamped(_ command: Document, isFirst: Bool = false) -> Document {
+        var builder = DocumentBuilder(command, extraCapacity: 192)
+        builder.appendDocument("lsid") { $0.append("id", .binary(session)) }
+        builder.append("txnNumber", number)
+        builder.append("autocommit", false)
+        guard isFirst else { return builder.finish() }
+        builder.append("startTransaction", true)
+        let level = isolation == .serializable ? "linearizable" : "snapshot"
+        builder.appendDocument("readConcern") { $0.append("level", level) }
+        builder.appendDocument("$clusterTime") { $0.append("clusterTime", .timestamp(sessions.time.withLock { $0 })) }
+        return builder.finish()
     }
 
     func run(
         _ command: Document, sequences: [(name: String, documents: [Document])], in database: String,
         timeout: Duration?, by client: CairnClient
     ) async throws(ClientError) -> Document {
-        var body = stamped(command)
         let node: String
-        if let chosen = state.withLock({ $0.node }) {
+        let chosen = state.withLock { $0.node }
+        if let chosen {
             node = chosen
         } else {
             node = try await client.node(for: command, in: database)
             state.withLock { $0.node = node }
-            let level: Value = isolation == .serializable ? "linearizable" : "snapshot"
-            body.append("startTransaction", true)
-            body.append("readConcern", ["level": level])
-            body.append("$clusterTime", ["clusterTime": .timestamp(sessions.time.withLock { $0 })])
         }
+        let body = stamped(command, isFirst: chosen == nil)
         do throws(ClientError) {
             return try await send(body, sequences: sequences, in: database, to: node, timeout: timeout, by: client)
         } catch {

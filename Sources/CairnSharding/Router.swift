@@ -111,6 +111,7 @@ public final class Router {
 
     /// Carries out a command and returns the whole reply: `ok: 1`, or `ok: 0` with MongoDB's code and a sentence.
     public func run(_ command: ClientCommand) async -> Document {
+        if command.session != nil, command.body["autocommit"] != nil { return await runIsolated(command) }
         switch await runSingle(command) {
         case .reply(let reply)?: return owned(reply, by: command)
         case .startOver(let again)?: return await carryOut(again, in: nil)

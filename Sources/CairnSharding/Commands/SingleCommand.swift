@@ -4,7 +4,8 @@ import CairnQuery
 /// Commands that one group carries out, on a collection that the router knows, which is what most commands are: an
 /// insert of one document, a find or an update of one that its `_id` names, any find and most pipelines where one group
 /// has the whole collection, and one page in an order where several have it. They need no task, and wait in no frame of
-/// a function, only in the request that is under way.
+/// a function, only in the request that is under way. Of a transaction's statements, those about one document go this
+/// way, with the transaction in their context.
 extension Router {
     /// What became of a command that ``begin(_:completion:)`` took on.
     public enum SingleOutcome: Sendable {
@@ -95,6 +96,7 @@ extension Router {
             let (namespace, descriptor) = collection(arguments.collection, ofSimple: command)
         else { return false }
         guard let question = question(ofFind: command, arguments, in: descriptor) else {
+            guard command.context.transaction == nil else { return false }
             return beginJointFind(command, arguments, namespace, descriptor, cancellation, completion)
         }
         startRead(command, question, namespace, cancellation, completion)
@@ -107,7 +109,7 @@ extension Router {
         _ completion: @escaping (SingleOutcome) -> Void
     ) {
         let context = CommandContext(deadline: command.deadline ?? .max)
-        let giveUp = caller.startNoting(question, context) { [self] result, node in
+        let giveUp = caller.startNoting(question, context, in: command.context.transaction) { [self] result, node in
             cancellation?.action = nil
             do throws(QueryError) {
                 giveFirstBatch(
@@ -177,8 +179,9 @@ extension Router {
             let body = FindBody(filter: filter, projection: arguments.projection).document
             return Question(.find, to: Targeting.owner(of: id, in: descriptor), of: descriptor, body: body)
         }
-        guard let owner = descriptor.soleOwner, command.body.byteCount <= options.argumentBytesAtOnce,
-            let query = try? FindArguments(command.body)
+        // A cursor of a transaction has to end with it, which the long way sees to.
+        guard command.context.transaction == nil, let owner = descriptor.soleOwner,
+            command.body.byteCount <= options.argumentBytesAtOnce, let query = try? FindArguments(command.body)
         else { return nil }
         return Question(
             .find, to: owner, of: descriptor, body: query.groupBody(isMerged: false, withoutProjection: false))
@@ -228,7 +231,7 @@ extension Router {
             operation, to: Targeting.owner(of: id, in: descriptor), of: descriptor, documents: [statement])
         question.request.session = stamp
         question.request.statementIDs = [0]
-        caller.start(question, context) { [self] result in
+        caller.start(question, context, in: command.context.transaction) { [self] result in
             let outcome: SingleOutcome
             do throws(QueryError) {
                 outcome = .reply(try Self.reply(to: WriteReply(result.reply().body), isUpdate: operation == .update))
@@ -249,6 +252,9 @@ extension Router {
         guard let descriptor = shardMap[namespace], !descriptor.isView,
             CatalogCollections.descriptor(of: namespace) == nil
         else { return nil }
+        if let transaction = command.context.transaction {
+            guard caller.mayAskAtOnce(about: descriptor, namespace, in: transaction) else { return nil }
+        }
         return (namespace, descriptor)
     }
 
@@ -308,6 +314,8 @@ private struct SingleArguments {
                 guard case .array(let array) = element.value, array.count == 1, case .document(let only)? = array[0]
                 else { return nil }
                 statement = only
+            case "autocommit", "startTransaction", "readConcern":
+                guard command.context.transaction != nil else { return nil }
             default: return nil
             }
         }

@@ -27,32 +27,68 @@ extension GroupCaller {
         _ questions: [Question], marking places: [Int], as transaction: RouterTransaction, _ context: CommandContext
     ) async -> [Answer] {
         var questions = questions
-        for place in places {
-            let (group, isWrite) = (questions[place].group, questions[place].request.operation.isWrite)
-            questions[place].request.transaction = transaction.mark(for: group)
-            questions[place].request.readVersion = nil
-            if isWrite { transaction.state.hasWrites = true }
-            if isWrite || transaction.isSerializable, transaction.state.workspaces[group] == nil {
-                transaction.state.workspaces[group] = 0
-            }
-        }
+        for place in places { mark(&questions[place], as: transaction) }
         let answers = await askNoting(questions, context)
-        for place in places {
-            let question = questions[place]
-            do throws(QueryError) {
-                guard let mark = try answers[place].result.reply().transaction else { continue }
-                // What its client writes later, through any router, is not to be in the snapshot.
-                if let snapshot = mark.snapshot { hear(snapshot) }
-                var state = transaction.state
-                state.snapshot = state.snapshot ?? mark.snapshot
-                if mark.workspace != 0 { state.workspaces[question.group] = mark.workspace }
-                if let used = question.descriptor {
-                    state.collections[Namespace(trusted: used.database, used.name)] = used.id
-                }
-                transaction.state = state
-            } catch { note(error, in: transaction) }
-        }
+        for place in places { note(answers[place].result, to: questions[place], in: transaction) }
         return answers
+    }
+
+    /// Whether a transaction can ask one group about a collection without a look at the catalog or at other groups.
+    func mayAskAtOnce(
+        about descriptor: CollectionDescriptor, _ namespace: Namespace, in transaction: RouterTransaction
+    ) -> Bool {
+        let used = transaction.state.collections[namespace] ?? descriptor.id
+        guard transaction.state.created.isEmpty, used == descriptor.id else { return false }
+        return transaction.state.snapshot.map { $0 >= descriptor.readableSince } ?? hear(descriptor.readableSince)
+    }
+
+    /// As ``start(_:_:completion:)``, within a transaction if there is one; see ``mayAskAtOnce(about:_:in:)``.
+    @inline(__always)
+    func start(
+        _ question: Question, _ context: CommandContext, in transaction: RouterTransaction?,
+        completion: @escaping (GroupResult) -> Void
+    ) {
+        guard let transaction else { return start(question, context, completion: completion) }
+        _ = startNoting(question, context, in: transaction) { result, _ in completion(result) }
+    }
+
+    /// The same for ``startNoting(_:_:completion:)``.
+    func startNoting(
+        _ question: Question, _ context: CommandContext, in transaction: RouterTransaction?,
+        completion: @escaping (GroupResult, NodeID) -> Void
+    ) -> (() -> Void)? {
+        guard let transaction else { return startNoting(question, context, completion: completion) }
+        var marked = question
+        mark(&marked, as: transaction)
+        return startNoting(marked, context) { [self] result, node in
+            note(result, to: question, in: transaction)
+            completion(result, node)
+        }
+    }
+
+    /// Makes a question one of the transaction, which notes where it may leave something.
+    private func mark(_ question: inout Question, as transaction: RouterTransaction) {
+        let (group, isWrite) = (question.group, question.request.operation.isWrite)
+        question.request.transaction = transaction.mark(for: group)
+        question.request.readVersion = nil
+        if isWrite { transaction.state.hasWrites = true }
+        if isWrite || transaction.isSerializable, transaction.state.workspaces[group] == nil {
+            transaction.state.workspaces[group] = 0
+        }
+    }
+
+    /// Takes in what a group's answer says of the transaction.
+    private func note(_ result: GroupResult, to question: Question, in transaction: RouterTransaction) {
+        do throws(QueryError) {
+            guard let mark = try result.reply().transaction else { return }
+            // What its client writes later, through any router, is not to be in the snapshot.
+            if let snapshot = mark.snapshot { hear(snapshot) }
+            if transaction.state.snapshot == nil { transaction.state.snapshot = mark.snapshot }
+            if mark.workspace != 0 { transaction.state.workspaces[question.group] = mark.workspace }
+            if let used = question.descriptor {
+                transaction.state.collections[Namespace(trusted: used.database, used.name)] = used.id
+            }
+        } catch { note(error, in: transaction) }
     }
 
     /// One group chooses the snapshot as it answers. Several have to agree on it first.

@@ -88,7 +88,12 @@ extension Router {
             var statement = command
             // The number is the transaction's. Each write gets one of the router's, as if its client had given none.
             statement.session = nil
-            reply = await carryOut(statement, in: transaction)
+            statement.context.transaction = transaction
+            switch await runSingle(statement) {
+            case .reply(let whole)?: reply = whole
+            case .startOver(let again)?: reply = await carryOut(again, in: transaction)
+            case nil: reply = await carryOut(statement, in: transaction)
+            }
             if let cursor = reply["cursor"]?.asDocument?["id"]?.int64Exactly, cursor != 0, command.name != "getMore" {
                 transaction.state.cursors.append(cursor)
             }

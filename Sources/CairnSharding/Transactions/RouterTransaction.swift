@@ -1,12 +1,11 @@
 import CairnBSON
 import CairnQuery
 import CairnSecurity
-import Synchronization
 
 /// What a router knows of one transaction, or of a snapshot read outside one.
 ///
-/// It is used on its router's loop only. The lock is there because it travels in a ``CommandContext``.
-final class RouterTransaction: Sendable {
+/// Safety: it travels in a ``CommandContext``, but its state is used on its router's loop only.
+final class RouterTransaction: @unchecked Sendable {
     enum Phase {
         case open
         /// Groups may have been asked to commit, so only they can say what becomes of it.
@@ -41,7 +40,7 @@ final class RouterTransaction: Sendable {
     /// The session as its client calls it, and whose it is.
     let session: Binary?
     let account: Account?
-    private let guarded = Mutex(State())
+    var state = State()
 
     init(_ id: SessionStamp, isSerializable: Bool, began: UInt64, session: Binary?, account: Account?) {
         self.id = id
@@ -57,11 +56,6 @@ final class RouterTransaction: Sendable {
         state.snapshot = snapshot
     }
 
-    var state: State {
-        get { guarded.withLock { $0 } }
-        set { guarded.withLock { $0 = newValue } }
-    }
-
     /// Whether it is a client's transaction, and no snapshot read.
     var isClients: Bool { id != TransactionMark.reading }
     var isOpen: Bool { if case .open = state.phase { true } else { false } }
@@ -72,8 +66,7 @@ final class RouterTransaction: Sendable {
     }
 
     func mark(for group: GroupID) -> TransactionMark {
-        let state = state
-        return TransactionMark(
+        TransactionMark(
             id, snapshot: state.snapshot, workspace: state.workspaces[group] ?? 0, isSerializable: isSerializable)
     }
 
