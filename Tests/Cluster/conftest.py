@@ -140,6 +140,14 @@ class Cluster:
             time.sleep(0.1)
         raise Late(f"no leader for every group after {seconds} s: {leaders}")
 
+    def settle(self, seconds=30):
+        """Waits until each group of a new cluster is led by the node that is to lead it. Until then leaders move."""
+        meant = {group: group % self.size + 1 for group in range(7)}
+        deadline = time.monotonic() + seconds
+        while self.leaders() != meant and time.monotonic() < deadline:
+            time.sleep(0.2)
+        return self
+
     def long_turns(self):
         """What the nodes' logs say, since this was asked last, of work that kept everybody else waiting."""
         found = []
@@ -187,7 +195,7 @@ def shared_cluster():
     Its nodes have two event loops, those of most other clusters one; CAIRN_NODE_EVENT_LOOPS decides for all."""
     cluster = Cluster(environment={"CAIRN_NODE_EVENT_LOOPS": os.environ.get("CAIRN_NODE_EVENT_LOOPS", "2")})
     try:
-        yield cluster.up()
+        yield cluster.up().settle()
     finally:
         cluster.remove()
 

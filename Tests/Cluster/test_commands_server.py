@@ -144,7 +144,8 @@ def test_index_stats_count_how_often_an_index_was_used(db):
     for _ in range(3):
         assert db.c.find_one({"n": 7})["_id"] == 7
     used = uses("n_1")[0]
-    assert used in range(3 * groups, 6 * groups + 1, groups)
+    # Any of the groups may have been asked a second time.
+    assert 3 * groups <= used <= 6 * groups
     before = uses("_id_")[0]
     db.c.find_one({"_id": 7})
     assert uses("_id_")[0] == before + 1
