@@ -47,8 +47,6 @@ STRICT = os.environ.get("CAIRN_STRICT") == "1"
 HELD_MILLISECONDS_MAX = int(os.environ.get("CAIRN_HELD_MILLISECONDS_MAX", "100"))
 # For tests marked `largest_documents`. A loop copies a document whole, into pages that a busy machine is slow to give.
 HELD_BY_LARGEST_DOCUMENTS_FACTOR = 1 if STRICT else 5
-# The same work takes more of a processor beside other clusters. Up to so many times the bound, a test runs again alone.
-HELD_BESIDE_OTHERS_FACTOR = 2
 
 
 def worked_milliseconds(line):
@@ -229,7 +227,6 @@ def nothing_holds_a_node(request):
         factor *= slowness()
     bound = factor * HELD_MILLISECONDS_MAX
     held = [line for line in lines if worked_milliseconds(line) > bound]
-    assert all(worked_milliseconds(line) <= HELD_BESIDE_OTHERS_FACTOR * bound for line in held), "\n".join(held)
     in_time(not held, "\n".join(held))
 
 

@@ -338,11 +338,15 @@ def test_list_names_faults_and_workloads_and_what_does_not_exist_is_refused(tmp_
 
 
 def was_only_late(report):
-    """Whether the one broken promise is that leaders came and clients went on in time. Large requests may not have got
-    through at all: nodes search for their documents at a low priority, and other tests leave little to that."""
-    broken = re.findall(r"^BROKEN +(.*)\n((?: +.*\n)*)", report, re.MULTILINE)
-    return len(broken) == 1 and broken[0][0].startswith("progress after the last fault") and all(
-        re.search(r"\d s after the last fault|large-requests: ", line) for line in broken[0][1].splitlines())
+    """Whether all broken promises are bounds of time: that leaders came and clients went on, and that loops were not
+    held. Large requests may not have got through at all: nodes search for their documents at a low priority, and other
+    tests leave little to that."""
+    broken = re.findall(r"^BROKEN +(.*):.*\n((?: +.*\n)*)", report, re.MULTILINE)
+    late = re.compile(r"\d s after the last fault|large-requests: ")
+    return bool(broken) and all(
+        promise == "no request held a node"
+        or (promise == "progress after the last fault" and all(map(late.search, lines.splitlines())))
+        for promise, lines in broken)
 
 
 def test_a_run_is_only_late_when_nothing_else_is_wrong():
@@ -352,6 +356,9 @@ def test_a_run_is_only_late_when_nothing_else_is_wrong():
     assert was_only_late(progress + "    the last group had a leader 10.0 s after the last fault\n")
     assert not was_only_late(progress + "    not every group had a leader again before the run ended\n")
     assert not was_only_late(late + "BROKEN     counters add up: 1 violations\n    one is lost\n")
+    held = "BROKEN     no request held a node: 1 violations\n    node 1's log: worked=130\n"
+    assert was_only_late(held) and was_only_late(late + held)
+    assert not was_only_late(held + "BROKEN     no node crashed: 1 violations\n    node 1 ended\n")
     assert not was_only_late(progress + "    set: nothing was acknowledged after the last fault\n")
 
 

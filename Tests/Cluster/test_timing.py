@@ -1,4 +1,4 @@
-"""Only a missed bound of time gets a second run, and only one."""
+"""Only a missed bound of time gets another run, and only where a list of such tests is kept."""
 
 import os
 import pathlib

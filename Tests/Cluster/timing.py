@@ -1,9 +1,9 @@
 """Bounds on how long something takes by the clock on the wall, for tests that share the processors with other tests.
 
 Beside other clusters a test may miss such a bound through no fault of its nodes. `scripts/test` then runs it again
-with nothing beside it, and that verdict counts. That no election takes place is such a bound, too: a follower
-campaigns when its leader's process has had no processor for half a second. Whatever else goes wrong fails the test at
-once."""
+with nothing beside it. A virtual machine may stall even then, and book the time to whichever thread was running, so the
+test fails when it is late alone twice. That no election takes place is such a bound, too: a follower campaigns when its
+leader's process has had no processor for half a second. Whatever else goes wrong fails the test at once."""
 
 import os
 

@@ -66,7 +66,8 @@ def turns_verdict(cluster, slowness=1.0):
             if held := HELD.search(line):
                 longest = max(longest, int(held[1]))
                 if int(held[1]) > HELD_MILLISECONDS_MAX * slowness:
-                    problems.append(f"node {node.number}'s log: {line.strip()[:300]}")
+                    # How long it was and what the work was stand at the end of the line.
+                    problems.append(f"node {node.number}'s log: {line.strip()[:1000]}")
     return judged("no request held a node", problems, f"no event loop worked for more than {max(longest, 100)} ms in one go", True)
 
 
