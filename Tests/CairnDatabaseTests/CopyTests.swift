@@ -52,6 +52,27 @@ import Testing
         #expect(try group.ids([:]) == [1])
     }
 
+    @Test func deletionsFromTheCopyGoInSharesAndALateRestLeavesWhatWasInsertedSince() throws {
+        var options = GroupDatabaseOptions()
+        options.changeCostAtOnce = 40
+        let group = try TestGroup(options: options)
+        try group.start([.on(1, ["a": 1])])
+        try group.run(group.request(.insert, [:], (0..<100).map { ["_id": Value($0), "a": Value($0)] }))
+        let request = group.request(.adopt, ["share": "keys"], try changes(group, .keys), session: .test(1, 1))
+        guard case .unfinished(let progress) = group.database.evaluate(request, group.context).outcome else {
+            throw DatabaseError(.malformed, "it was not cut")
+        }
+        try group.insert(["_id": "other"])
+        #expect((80..<100).contains(try group.find([:]).count))
+
+        try group.run(request)
+        #expect(try group.ids([:]) == ["other"])
+        try group.insert(["_id": 99, "a": 99])
+        let late = group.database.evaluate(request, group.context, prepared: progress)
+        #expect(!late.wrote)
+        try group.validate()
+    }
+
     @Test func aCopyGetsItsOriginalsNameInOneLogEntryHoweverWorkIsCut() throws {
         var options = GroupDatabaseOptions()
         options.changeCostAtOnce = 1

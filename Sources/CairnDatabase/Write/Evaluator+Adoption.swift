@@ -35,14 +35,21 @@ extension Evaluator {
     /// be inserted anew, or files the sessions' records.
     ///
     /// A deletion is numbered like a client's write: a second copy of the request that comes late would delete what
-    /// was inserted since.
+    /// was inserted since. Only its end is remembered: nothing is inserted before that, so a next leader may begin anew.
+    ///
+    /// - Returns: nil when there is more to do.
     func adopt(
         _ request: GroupRequest, _ collection: CollectionState, _ context: EvaluationContext
-    ) throws -> GroupReply {
+    ) throws -> GroupReply? {
         let share = try CopyBody(request.body).share()
         var run = try beginStatements(request, collection, context)
         guard run.earlierResult(0) == nil else { return GroupReply() }
-        for document in request.documents {
+        for (index, document) in zip(run.next..., request.documents[run.next...]) {
+            if index > run.next, hasHadItsShare {
+                run.rest(before: index)
+                return end(&run, counts: false)
+            }
+            countLookup()
             guard let key = document["k"]?.asBinary else { throw QueryError(.badValue, "adopt: a key is missing") }
             switch share {
             case .documents: throw QueryError(.badValue, "documents are inserted into a copy")

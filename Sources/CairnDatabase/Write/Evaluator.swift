@@ -190,6 +190,9 @@ final class Evaluator {
         meter.extend(to: goesOn ? options.writeStepsMax : steps)
     }
 
+    /// Counts a look for a document that is no statement of its own.
+    func countLookup() { cost &+= Self.statementCost }
+
     static let statementCost = 3
 
     /// Whether the request at hand has done so much that others are to have their turn.

@@ -14,7 +14,7 @@ extension WritePreparation {
             prepared.expired = try? Expiry(request, in: collection)?.records(
                 ReadView(engine: engine, version: nil), bytesMax: options.proposalBytesMax)
         case (.adopt, let collection?):
-            for key in request.documents.compactMap({ $0["k"]?.asBinary }) {
+            for key in request.documents[(known.run?.next ?? 0)...].compactMap({ $0["k"]?.asBinary }) {
                 _ = try? engine.get(collection.recordKey(ofCopied: key.data))
             }
         default: return false
