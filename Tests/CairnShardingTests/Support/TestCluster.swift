@@ -186,7 +186,7 @@ final class TestCluster: GroupGateway {
 
     /// Lets the groups' loops turn until it is done; when nothing moves any more, time does.
     private func turn(_ what: [String], until isDone: () -> Bool) async throws {
-        var idle = 0
+        var (idle, naps) = (0, 0)
         while !isDone() {
             await Task.yield()
             var moved = false
@@ -196,10 +196,14 @@ final class TestCluster: GroupGateway {
             idle = moved ? 0 : idle + 1
             if idle > 20 {
                 idle = 0
-                guard clock.advanceToNextTimer() else {
+                if clock.advanceToNextTimer() { continue }
+                // A task may be on its way through a thread that has no processor just now.
+                naps += 1
+                guard naps < 5_000 else {
                     Issue.record("the cluster hangs: \(what)")
                     throw CancellationError()
                 }
+                try await Task.sleep(for: .milliseconds(1))
             }
         }
     }
