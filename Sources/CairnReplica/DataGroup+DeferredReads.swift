@@ -35,6 +35,10 @@ extension DataGroup {
         }
     }
 
+    func freeClosedCursors() {
+        if let work = database.takeFreeingOfCursors() { readers?.run(work) {} }
+    }
+
     /// Ends the read that came with a number, if it is still under way, or the write that is to go on. It is answered
     /// with an error, and its cursor is closed.
     func interrupt(_ request: GroupRequest) -> GroupReply {

@@ -55,6 +55,7 @@ extension DataGroup {
     /// results and of documents whose time is over, and finishes indexes that nobody fills.
     public func tick() {
         database.closeIdleCursors(context)
+        freeClosedCursors()
         database.checkBackgroundWork()
         database.expireTransactions(context)
         endWatches(.late)

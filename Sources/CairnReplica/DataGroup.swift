@@ -193,7 +193,8 @@ public final class DataGroup {
         }
         if request.operation == .killCursors || request.operation == .getMore || request.asksReplica {
             // A cursor is bound to this replica and to its version, whoever leads.
-            return answerNow(request, completion)
+            answerNow(request, completion)
+            return freeClosedCursors()
         }
         if options.defects.contains(.readFromFollower), !request.operation.isWrite, request.operation != .members {
             return answerNow(request, completion)

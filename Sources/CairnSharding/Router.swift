@@ -94,13 +94,13 @@ public final class Router {
 
     /// The same for the cursors of some users only.
     package func closeCursors(ofSessions ids: [Binary]?, where isMeant: (Account?) -> Bool) {
-        for cursor in cursors.remove(ofSessions: ids, where: isMeant) { closeAtGroups(cursor) }
+        closeAtGroups(cursors.remove(ofSessions: ids, where: isMeant))
     }
 
     /// Ends the cursors and transactions that were begun with an account that does not hold any more.
     package func endWork(where isVoid: (Account) -> Bool) {
         abortTransactions(where: isVoid)
-        for cursor in cursors.remove(where: isVoid) { closeAtGroups(cursor) }
+        closeAtGroups(cursors.remove(where: isVoid))
     }
 
     /// The cursors that wait for their clients, in the shape of `$currentOp` with `idleCursors`.
@@ -183,9 +183,7 @@ public final class Router {
         expireTransactions()
         keepTransactions()
         hub.tick()
-        for cursor in cursors.removeIdle(now: clock.nanoseconds, after: options.cursorIdleNanoseconds) {
-            closeAtGroups(cursor)
-        }
+        closeAtGroups(cursors.removeIdle(now: clock.nanoseconds, after: options.cursorIdleNanoseconds))
     }
 
     func makeObjectID() -> ObjectID {

@@ -12,6 +12,7 @@ import Testing
     private static let second: UInt64 = 1_000_000_000
     private let idle = 600 * second
     private let clock = TestClock()
+    private let gateway = NoGateway()
     private let router: Router
 
     init() {
@@ -19,7 +20,7 @@ import Testing
             id: NodeID(rawValue: 1), clientAddress: "a:1", peerAddress: "a:2", httpAddress: "a:3")
         let layout = ClusterLayout.spread(nodes: [node], dataGroups: 1, replicas: 1)
         var next: UInt64 = 0
-        router = Router(layout: layout, gateway: NoGateway(), clock: clock) {
+        router = Router(layout: layout, gateway: gateway, clock: clock) {
             next += 0x1234_5678_9ABC
             return next
         }
@@ -30,8 +31,15 @@ import Testing
     }
 
     /// Opens a cursor as `command` does whose reply has more to come.
-    private func open(_ command: Document) throws -> Int64 {
-        let cursor = try router.cursor(over: [["a": 1], ["a": 2]], namespace: "hill.stones")
+    ///
+    /// - Parameter groupCursor: under which its group has the rest; 0 when the router has all.
+    private func open(_ command: Document, at groupCursor: Int64 = 0) throws -> Int64 {
+        let stream = CursorStream(
+            group: router.layout.dataGroups[0], node: NodeID(rawValue: 1), cursor: groupCursor,
+            buffer: [["a": 1], ["a": 2]])
+        let cursor = try RouterCursor(
+            id: router.cursors.newID(random: router.random), namespace: "hill.stones", router: router,
+            streams: [stream], executor: nil, database: "hill")
         router.cursors.insert(cursor)
         #expect(router.cursors.hasUnclaimed)
         router.cursors.claim(
@@ -77,6 +85,26 @@ import Testing
         #expect(router.cursors[second] == nil && router.cursors[free] != nil)
     }
 
+    @Test func manyCursorsEndAtOnceAndTheirGroupsAreToldInTurns() throws {
+        for number in 1...100 { _ = try open(["find": "stones", "lsid": .document(session(1))], at: Int64(number)) }
+        clock.isTurnOver = true
+        router.closeCursors(ofSessions: nil)
+        #expect(router.openCursors == 0 && gateway.calls == 1)
+        clock.takeNextTurn()
+        #expect(gateway.calls == 2)
+        clock.isTurnOver = false
+        clock.takeNextTurn()
+        #expect(gateway.calls == 100 && clock.waiting.isEmpty)
+    }
+
+    @Test func aFullTableIsNotSearchedForEachCursorThatIsRefused() throws {
+        for _ in 0..<3 { _ = try open(["find": "stones"]) }
+        let now = 20 * Self.second
+        #expect(router.cursors.removeForgotten(now: now, count: 1).count == 1)
+        #expect(router.cursors.removeForgotten(now: now + 1, count: 1).isEmpty)
+        #expect(router.cursors.removeForgotten(now: now + Self.second, count: 1).count == 1)
+    }
+
     @Test func anIDSaysWhichLoopHasTheCursor() throws {
         for place in [0, 1, 5, 63] {
             router.numberCursors(ofPlace: place)
@@ -109,15 +137,23 @@ import Testing
 private final class TestClock: RouterClock {
     var nanoseconds: UInt64 = 1_000
     var wallMilliseconds: Int64 = 5_000
+    var isTurnOver = false
+    private(set) var waiting: [() -> Void] = []
     func schedule(afterNanoseconds delay: UInt64, _ work: @escaping () -> Void) {}
+    func afterOthers(_ work: @escaping () -> Void) { waiting.append(work) }
+    func takeNextTurn() { for work in exchange(&waiting, with: []) { work() } }
 }
 
 private final class NoGateway: GroupGateway {
+    private(set) var calls = 0
     var ownNode: NodeID? { nil }
     func call(
         _ request: GroupRequest, to group: GroupID, at node: NodeID, deadline: UInt64,
         completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
-    ) { completion(.failure(.unavailable("nobody is there"))) }
+    ) {
+        calls += 1
+        completion(.failure(.unavailable("nobody is there")))
+    }
     func leader(of group: GroupID) -> NodeID? { nil }
     func adopt(_ layout: ClusterLayout) {}
 }

@@ -364,6 +364,8 @@ def test_F04_long_lists(beside, db):
     with beside.bystander("$in of 100,000 values and of 1,000,000"):
         for length in (100_000, 1_000_000):
             assert len(list(db.documents.find({"_id": {"$in": list(range(length))}}, {"_id": 1}))) == count
+        with db.documents.find({"_id": {"$in": list(range(length))}}, batch_size=2) as closed_early:
+            assert next(closed_early)["_id"] == 0
     with beside.bystander("$or of 1,000 branches"):
         branches = [{"n": n, "v": 0} for n in range(1_000)]
         assert db.documents.count_documents({"$or": branches}) == 1_000

@@ -135,6 +135,11 @@ final class OpenCursor: Sendable {
         }
     }
 
+    /// Frees its query, on the calling thread.
+    func end() {
+        reading.withLock { $0.stream = nil }
+    }
+
     /// Lets the documents that follow cost what they cost.
     func liftLimit() {
         reading.withLock { $0.stream?.liftLimit() }
@@ -148,6 +153,10 @@ final class CursorTable {
     private let options: GroupDatabaseOptions
     private var cursors: [Int64: Entry] = [:]
     private var state: UInt64
+    /// Long queries that were closed before their ends. They may take long to free, too.
+    private var closed: [OpenCursor] = []
+    /// When a full table may be searched again. A search looks at every cursor, and a refusal has to be cheap.
+    private var nextSearch: UInt64 = 0
 
     private struct Entry {
         let cursor: OpenCursor
@@ -167,12 +176,13 @@ final class CursorTable {
     ///
     /// - Throws: ``QueryError`` when there are too many, ``StorageError`` when the version is no longer kept.
     func add(_ cursor: OpenCursor, now: UInt64, engine: Engine) throws -> Int64 {
-        if cursors.count >= options.cursorsMax {
+        if cursors.count >= options.cursorsMax, now >= nextSearch {
+            nextSearch = now + Self.millisecondsBetweenSearches
             closeIdle(now: now, engine: engine)
             if cursors.count >= options.cursorsMax { closeForgotten(now: now, engine: engine) }
-            guard cursors.count < options.cursorsMax else {
-                throw QueryError(.exceededMemoryLimit, "too many open cursors in this group: \(cursors.count)")
-            }
+        }
+        guard cursors.count < options.cursorsMax else {
+            throw QueryError(.exceededMemoryLimit, "too many open cursors in this group: \(cursors.count)")
         }
         try engine.retain(cursor.version)
         while true {
@@ -195,8 +205,11 @@ final class CursorTable {
     func remove(_ id: Int64, engine: Engine) -> Bool {
         guard let entry = cursors.removeValue(forKey: id) else { return false }
         engine.release(entry.cursor.version)
+        if entry.cursor.isLong, closed.count < options.cursorsMax { closed.append(entry.cursor) }
         return true
     }
+
+    func takeClosed() -> [OpenCursor] { exchange(&closed, with: []) }
 
     func removeAll(engine: Engine) {
         for entry in cursors.values { engine.release(entry.cursor.version) }
@@ -222,6 +235,7 @@ final class CursorTable {
     }
 
     private static let restMilliseconds: UInt64 = 10_000
+    private static let millisecondsBetweenSearches: UInt64 = 100
 
     /// SplitMix64 over a seed of the process, so that the ids of two replicas, or of two lives of one, do not meet.
     private func nextID() -> Int64 {

@@ -31,4 +31,18 @@ extension RouterClock {
     public func afterOthers(_ work: @escaping () -> Void) { schedule(afterNanoseconds: 0, work) }
 
     public func note(work nanoseconds: UInt64, _ what: () -> String) {}
+
+    /// Does `work` for each of `items` in their order: for as many as this turn allows, and for the rest in later ones.
+    package func forEachInTurns<Item>(_ items: [Item], _ work: @escaping (Item) -> Void) {
+        guard !items.isEmpty else { return }
+        // From the end, so that each item is freed in the turn that is done with it.
+        var rest = Array(items.reversed())
+        func goOn() {
+            while let item = rest.popLast() {
+                work(item)
+                if isTurnOver, !rest.isEmpty { return afterOthers(goOn) }
+            }
+        }
+        goOn()
+    }
 }

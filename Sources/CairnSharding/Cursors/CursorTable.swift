@@ -43,6 +43,8 @@ struct CursorTable {
     private var sessions: [Binary: Session] = [:]
     /// Cursors that were opened by a command whose reply has not been seen yet.
     private var unclaimed: Set<Int64> = []
+    /// When forgotten cursors may be searched for again. A search looks at every cursor, and a refusal has to be cheap.
+    private var nextSearch: UInt64 = 0
     /// The loop whose cursors these are, by its place in the node.
     var place = 0
 
@@ -124,11 +126,14 @@ struct CursorTable {
     /// Takes out those that have rested longest, so that cursors which nobody closes do not keep others from having
     /// any.
     mutating func removeForgotten(now: UInt64, count: Int) -> [RouterCursor] {
+        guard now >= nextSearch else { return [] }
+        nextSearch = now + Self.nanosecondsBetweenSearches
         let resting = cursors.values.map(\.cursor).filter { !$0.isBusy && $0.usedAt + Self.restNanoseconds <= now }
         return resting.sorted { $0.usedAt < $1.usedAt }.prefix(count).compactMap { remove($0.id) }
     }
 
     private static let restNanoseconds: UInt64 = 10_000_000_000
+    private static let nanosecondsBetweenSearches: UInt64 = 100_000_000
 
     /// Takes out the cursors that nobody holds on to any more.
     mutating func removeIdle(now: UInt64, after idle: UInt64) -> [RouterCursor] {

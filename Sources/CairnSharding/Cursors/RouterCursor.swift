@@ -495,8 +495,7 @@ extension Router {
     /// - Throws: ``QueryError`` when there are too many cursors, all in use.
     func makeRoomForCursor() throws(QueryError) {
         guard cursors.count >= options.cursorsMax else { return }
-        let forgotten = cursors.removeForgotten(now: clock.nanoseconds, count: options.cursorsMax / 10 + 1)
-        for cursor in forgotten { closeAtGroups(cursor) }
+        closeAtGroups(cursors.removeForgotten(now: clock.nanoseconds, count: options.cursorsMax / 10 + 1))
         guard cursors.count < options.cursorsMax else {
             throw QueryError(.tooManyLogicalSessions, "this router has \(cursors.count) open cursors, its limit")
         }
@@ -521,6 +520,11 @@ extension Router {
     func closeAtGroups(_ cursor: RouterCursor) {
         for stream in cursor.openStreams { close(stream) }
         cursor.changes?.close()
+    }
+
+    /// The same for cursors that may be thousands, each with a part in every group.
+    func closeAtGroups(_ cursors: [RouterCursor]) {
+        clock.forEachInTurns(cursors) { [weak self] cursor in self?.closeAtGroups(cursor) }
     }
 
     func close(_ stream: CursorStream) { caller.close(cursor: stream.cursor, of: stream.group, at: stream.node) }

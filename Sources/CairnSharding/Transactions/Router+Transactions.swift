@@ -238,7 +238,7 @@ extension Router {
         let state = transaction.state
         (transaction.state.phase, transaction.state.cursors, transaction.state.created) = (phase, [], [])
         if case .committed = phase { transactionCounts.committed += 1 } else { transactionCounts.aborted += 1 }
-        for id in state.cursors { if let cursor = cursors.remove(id) { closeAtGroups(cursor) } }
+        if !state.cursors.isEmpty { closeAtGroups(state.cursors.compactMap { cursors.remove($0) }) }
         for made in state.created {
             if case .committed = phase {
                 shardMap.remember(made, as: Namespace(trusted: made.database, made.name))
@@ -286,9 +286,8 @@ extension Router {
     }
 
     private func abortAll(because reason: String, where isMeant: (RouterTransaction) -> Bool) {
-        for transaction in transactions.values.filter({ $0.isOpen && isMeant($0) }).sorted(by: { $0.id < $1.id }) {
-            for question in beginAbort(transaction, because: reason) { caller.tell(question) }
-        }
+        let meant = transactions.values.filter { $0.isOpen && isMeant($0) }.sorted { $0.id < $1.id }
+        clock.forEachInTurns(meant.flatMap { beginAbort($0, because: reason) }, caller.tell)
     }
 
     // MARK: - Reports
