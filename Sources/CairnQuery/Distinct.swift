@@ -22,6 +22,7 @@ public struct Distinct: Sendable {
 
     /// Takes in values that another part of the collection has found.
     public mutating func add(value: Value) throws(QueryError) {
+        try WorkMeter.count(bytes: MemorySize.of(value))
         let key = collation?.folded(value)
         guard !seen.contains(key ?? value) else { return }
         let kept = value.compacted()

@@ -210,6 +210,29 @@ struct WorkMeterTests {
         #expect(!meter.isSpent)
     }
 
+    @Test("Few documents that are large are much work", arguments: ["$group", "$sort", "distinct"])
+    func largeDocuments(what: String) throws {
+        func isMuchWork(bytes: Int) throws -> Bool {
+            let documents: [Document] = (0..<40).map { ["v": .text("\($0)" + String(repeating: "x", count: bytes))] }
+            let stage: Document = what == "$group" ? ["$group": ["_id": "$v"]] : ["$sort": ["v": 1]]
+            let executor = try Pipeline(parsing: [stage, ["$count": "n"]]).makeExecutor()
+            let meter = WorkMeter(steps: 20_000)
+            try? meter.run { () throws in
+                guard what == "distinct" else {
+                    executor.feed(documents)
+                    // Until the input ends a stage only takes.
+                    _ = try executor.poll()
+                    return
+                }
+                var values = try Distinct(path: "v")
+                for document in documents { try values.add(document) }
+            }
+            return meter.isSpent
+        }
+        #expect(try !isMuchWork(bytes: 100))
+        #expect(try isMuchWork(bytes: 100_000))
+    }
+
     @Test("A query's stages share an account")
     func memoryAccount() throws {
         let node = MemoryAccount(bytesMax: 12 << 20)

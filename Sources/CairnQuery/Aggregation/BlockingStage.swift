@@ -38,14 +38,14 @@ class BlockingRunner: StageRunner {
             if let documents = try input?.takeAll() {
                 let documents = documents.span
                 for place in documents.indices {
-                    try WorkMeter.count(12)
+                    try WorkMeter.count(12 &+ Self.steps(forSizeOf: documents[place]))
                     try take(documents[place])
                 }
                 continue
             }
             switch try upstream.poll() {
             case .document(let document):
-                try WorkMeter.count(8)
+                try WorkMeter.count(8 &+ Self.steps(forSizeOf: document))
                 try take(document)
             case .finished:
                 self.upstream = nil
@@ -57,6 +57,10 @@ class BlockingRunner: StageRunner {
         try WorkMeter.count(bytes: document.byteCount)
         return .document(document)
     }
+
+    /// A stage may hash, copy or spill all of a document. That counts from 4 KiB on, as a copy of so many bytes does.
+    @inline(__always)
+    private static func steps(forSizeOf document: Document) -> Int { (document.byteCount >> 12) << 6 }
 
     private func next() throws(QueryError) -> Document? {
         if let ahead {
