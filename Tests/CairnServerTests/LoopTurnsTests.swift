@@ -59,6 +59,32 @@ import Testing
         try await group.shutdownGracefully()
     }
 
+    @Test func whatAPeersFrameSetsOffCountsForTheTurn() async throws {
+        let observer = LoopTurns.Observer()
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1, metricsDelegate: observer)
+        let eventLoop = group.next()
+        let turns = try await eventLoop.submit {
+            let turns = LoopTurns(eventLoop: eventLoop, histogram: HoldHistogram())
+            observer.observe(turns, of: eventLoop)
+            return NIOLoopBound(turns, eventLoop: eventLoop)
+        }.get()
+        let wasOver = eventLoop.makePromise(of: Bool.self)
+        let listener = try await ServerBootstrap(group: group).childChannelInitializer { channel in
+            channel.eventLoop.makeCompletedFuture {
+                let handler = LinkFrameHandler(
+                    onFrame: { _, _ in
+                        let later = LoopClock.monotonicNanoseconds + 2 * LoopTurns.nanosecondsMax
+                        wasOver.succeed(turns.value.isOver(now: later))
+                    }, onClose: { _ in })
+                try channel.pipeline.syncOperations.addHandler(handler)
+            }
+        }.bind(host: "127.0.0.1", port: 0).get()
+        let peer = try await ClientBootstrap(group: group).connect(to: #require(listener.localAddress)).get()
+        try await peer.writeAndFlush(LinkFrame.buffer(kind: .ping, payload: [])).get()
+        #expect(try await wasOver.futureResult.get())
+        try await group.shutdownGracefully()
+    }
+
     /// The numbers of the turns in which each of two senders wrote its pieces.
     private func turnsOfPieces(firstDelay: TimeAmount) async throws -> [[UInt64]] {
         let observer = LoopTurns.Observer()

@@ -53,6 +53,12 @@ final class LoopTurns {
     /// Notes that the loop works, from now on at the latest.
     func begin(now: UInt64) { if began == 0 { began = now } }
 
+    /// The same for the calling loop. The loop itself times only its tasks, and not what a socket's bytes set off.
+    static func beginHere() {
+        guard let turns = unsafe ofThread.currentValue, turns.began == 0 else { return }
+        turns.began = LoopClock.monotonicNanoseconds
+    }
+
     /// Whether the turn has had its share, so that what can wait has to.
     func isOver(now: UInt64) -> Bool {
         begin(now: now)

@@ -27,6 +27,7 @@ final class LinkFrameHandler: ChannelInboundHandler {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        LoopTurns.beginHere()
         var bytes = unwrapInboundIn(data)
         do {
             if missing > 0, let frame = gather(&bytes) { try onFrame(frame, context.channel) }
