@@ -97,6 +97,19 @@ public final class Router {
         closeAtGroups(cursors.remove(ofSessions: ids, where: isMeant))
     }
 
+    /// The same for sessions that may be thousands.
+    package func closeCursorsInTurns(ofSessions ids: [Binary]?, where isMeant: (Account?) -> Bool) async {
+        var began = clock.nanoseconds
+        for id in ids ?? cursors.sessionIDs {
+            closeCursors(ofSessions: [id], where: isMeant)
+            // Not `makeWay`: sessions end also when the command that asked for it is cancelled.
+            if clock.nanoseconds &- began > options.turnNanoseconds {
+                await withCheckedContinuation { continuation in clock.afterOthers { continuation.resume() } }
+                began = clock.nanoseconds
+            }
+        }
+    }
+
     /// Ends the cursors and transactions that were begun with an account that does not hold any more.
     package func endWork(where isVoid: (Account) -> Bool) {
         abortTransactions(where: isVoid)

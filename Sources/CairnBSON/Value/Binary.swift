@@ -30,6 +30,13 @@ public struct Binary: Hashable, Sendable {
 
     public init(_ data: [UInt8], subtype: Subtype = .generic) { self.init(data[...], subtype: subtype) }
 
+    /// All bytes in one call: one by one they take several times as long, and each command has its session looked up.
+    public func hash(into hasher: inout Hasher) {
+        hasher.combine(data.count << 8 | Int(subtype.rawValue))
+        // Safety: the hasher only reads the bytes, during the call.
+        unsafe data.withUnsafeBytes { bytes in unsafe hasher.combine(bytes: bytes) }
+    }
+
     /// Length first, then the subtype, then the bytes: -1, 0 or 1.
     static func compare(_ left: Binary, _ right: Binary) -> Int {
         if left.data.count != right.data.count { return left.data.count < right.data.count ? -1 : 1 }

@@ -35,7 +35,7 @@ extension Evaluator {
     /// be inserted anew, or files the sessions' records.
     ///
     /// A deletion is numbered like a client's write: a second copy of the request that comes late would delete what
-    /// was inserted since. Only its end is remembered: nothing is inserted before that, so a next leader may begin anew.
+    /// was inserted since. Only its end is remembered: nothing is inserted earlier, so a new leader may begin anew.
     ///
     /// - Returns: nil when there is more to do.
     func adopt(

@@ -131,16 +131,16 @@ extension NodeLoop {
     ///   - ids: those sessions; nil for all.
     ///   - users: whose they have to be; nil for anybody's.
     ///   - connection: the one that asked for it, whose command goes on.
-    func endSessions(_ ids: [Binary]?, of users: Set<Name>?, besides connection: ConnectionID) {
+    func endSessions(_ ids: [Binary]?, of users: Set<Name>?, besides connection: ConnectionID) async {
         func isMeant(_ user: Name?) -> Bool { users.map { user.map($0.contains) ?? false } ?? true }
         sessions.recentSessions.end(ids, where: isMeant)
-        router?.closeCursors(ofSessions: ids) { isMeant($0?.name) }
         router?.abortTransactions(ofSessions: ids, where: isMeant)
         let ended = ids.map(Set.init)
         for other in sessions.connections.values where other.id != connection && isMeant(other.login.account?.name) {
             guard let session = other.current?.request.body["lsid"]?.asDocument?["id"]?.asBinary else { continue }
             if ended?.contains(session) ?? true { interrupt(other) }
         }
+        await router?.closeCursorsInTurns(ofSessions: ids) { isMeant($0?.name) }
     }
 
     /// The sessions that were used on the node and that this loop tells of, so that each is told of once.

@@ -51,7 +51,11 @@ struct RecentSessions {
 
     /// Forgets these sessions, or with nil all, where their user is meant.
     mutating func end(_ ids: [Binary]?, where isMeant: (Name?) -> Bool) {
-        for id in ids ?? Array(lastUses.keys) where isMeant(lastUses[id]?.user) { lastUses[id] = nil }
+        guard let ids else {
+            lastUses = lastUses.filter { !isMeant($0.value.user) }
+            return
+        }
+        for id in ids where isMeant(lastUses[id]?.user) { lastUses[id] = nil }
     }
 
     /// Forgets a tenth at once, so that the search for the oldest is rare.

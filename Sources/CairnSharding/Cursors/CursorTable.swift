@@ -50,6 +50,9 @@ struct CursorTable {
 
     var count: Int { cursors.count }
 
+    /// The sessions that have cursors.
+    var sessionIDs: [Binary] { Array(sessions.keys) }
+
     subscript(id: Int64) -> RouterCursor? { cursors[id]?.cursor }
 
     /// An id that is not in use and cannot be guessed; positive, because some drivers take the sign for an error.
@@ -149,7 +152,7 @@ struct CursorTable {
 
     /// Takes out the cursors of some sessions, or with nil those of all.
     mutating func remove(ofSessions ended: [Binary]?, where isMeant: (Account?) -> Bool) -> [RouterCursor] {
-        let ids = (ended ?? Array(sessions.keys)).flatMap { sessions[$0]?.cursors ?? [] }
+        let ids = (ended ?? sessionIDs).flatMap { sessions[$0]?.cursors ?? [] }
         return ids.filter { isMeant(account(of: $0)) }.compactMap { remove($0) }
     }
 
