@@ -16,7 +16,9 @@ final class Watchers {
         var random = SeededGenerator(seed: seed ^ 0x77_6174)
         self.workload = workload
         all = Watcher(workload, collection: nil, random: random.split())
-        resumer = Watcher(workload, collection: nil, random: random.split(), resumesEachTime: true)
+        // Watching all, it has each router that it comes by read every group, which hides what the narrow ones lack.
+        let resumed = seed % 2 == 1 ? "accounts" : nil
+        resumer = Watcher(workload, collection: resumed, random: random.split(), resumesEachTime: true)
         narrow = [Workload.ledger, "accounts"].map { Watcher(workload, collection: $0, random: random.split()) }
     }
 
