@@ -374,11 +374,7 @@ public final class GroupDatabase {
     }
 
     /// What frees the long queries whose cursors were closed, for another thread to do; nil when there are none.
-    package func takeFreeingOfCursors() -> (@Sendable () -> Void)? {
-        let closed = cursors.takeClosed()
-        guard !closed.isEmpty else { return nil }
-        return { for cursor in closed { cursor.end() } }
-    }
+    package func takeFreeingOfCursors() -> (@Sendable () -> Void)? { cursors.takeFreeing() }
 
     /// How many cursors are open here.
     public var openCursorCount: Int { cursors.count }

@@ -64,6 +64,33 @@ import Testing
         #expect(single.body["cursor"] == 0 && single.body["exhausted"] == true)
     }
 
+    @Test func C25_aBatchOfACursorThatIsClosedMeanwhileIsNotTheEndOfTheData() throws {
+        var options = GroupDatabaseOptions()
+        options.stepsOfShortReads = 10
+        let group = try TestGroup(options: options)
+        try group.start()
+        for id in 0..<200 { try group.insert(["_id": Value(id), "a": Value(-id)]) }
+        let find = group.request(.find, ["sort": ["a": 1], "batchSize": 5])
+        guard
+            case .deferred(let short) = group.database.evaluate(
+                find, group.context, mode: .cacheOnly, isElsewhere: true
+            ).outcome, let long = group.database.longRead(of: short.run()),
+            case .reply(let first)? = group.database.conclude(long.run(), group.context),
+            let cursor = first.body["cursor"],
+            case .deferred(let read) = group.database.evaluate(
+                group.request(.getMore, ["cursor": cursor, "batchSize": 5]), group.context, mode: .cacheOnly
+            ).outcome
+        else { throw DatabaseError(.malformed, "no batch is under way") }
+
+        try group.run(group.request(.killCursors, ["cursors": [cursor]]))
+        let free = try #require(group.database.takeFreeingOfCursors())
+        free()
+        guard case .reply(let more)? = group.database.conclude(read.run(), group.context) else {
+            throw DatabaseError(.malformed, "the batch has failed")
+        }
+        #expect(more.documents.count == 5 && more.body["cursor"] == cursor)
+    }
+
     @Test func C25_aCursorOfAnotherProcessIsNotFound() throws {
         var options = GroupDatabaseOptions()
         options.cursorSeed = 1

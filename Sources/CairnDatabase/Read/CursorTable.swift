@@ -135,11 +135,6 @@ final class OpenCursor: Sendable {
         }
     }
 
-    /// Frees its query, on the calling thread.
-    func end() {
-        reading.withLock { $0.stream = nil }
-    }
-
     /// Lets the documents that follow cost what they cost.
     func liftLimit() {
         reading.withLock { $0.stream?.liftLimit() }
@@ -209,7 +204,13 @@ final class CursorTable {
         return true
     }
 
-    func takeClosed() -> [OpenCursor] { exchange(&closed, with: []) }
+    /// What lets go of the closed ones on the thread that calls it; nil when there are none. It does not empty them: a
+    /// batch that is still under way would take that for the end of the data.
+    func takeFreeing() -> (@Sendable () -> Void)? {
+        guard !closed.isEmpty else { return nil }
+        let held = Mutex(exchange(&closed, with: []))
+        return { held.withLock { $0 = [] } }
+    }
 
     func removeAll(engine: Engine) {
         for entry in cursors.values { engine.release(entry.cursor.version) }
