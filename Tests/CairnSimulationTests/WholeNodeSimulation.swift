@@ -17,6 +17,15 @@ import Testing
         try Self.run(seed)
     }
 
+    /// The limit is described in `CairnReplication.md`. Intermittent, since any change may lead the seed elsewhere.
+    @Test func aReplicaOutlivesASnapshotWithADamagedTableOfItsLeader() throws {
+        try withKnownIssue("the replica stops until its node restarts", isIntermittent: true) {
+            try Self.run(123_858_930_176)
+        } matching: { issue in
+            issue.error.map { "\($0)".contains("a snapshot could not be installed: storage: corruption") } ?? false
+        }
+    }
+
     @Test(arguments: Seeds.range(count: 20))
     func nodesOfTwoLevelsKeepThePromisesAndRiseTogether(seed: UInt64) {
         var random = SeededGenerator(seed: seed)
