@@ -109,6 +109,23 @@ import Testing
         #expect(try group.error(group.request(.changes, ["share": "nonsense"])).code == .badValue)
     }
 
+    @Test func C11_aLeaderWhoseClockIsAheadStillAnswersForTheSessionsOfTheOriginal() throws {
+        let original = try TestGroup()
+        try original.start()
+        try original.insert(["_id": 1, "n": 0])
+        let write = original.request(.update, [:], [["q": ["_id": 1], "u": ["$inc": ["n": 1]]]], session: .test(1, 10))
+        try original.run(write)
+
+        let copy = try TestGroup()
+        copy.descriptor.retriesUntil = Int64(copy.now) - 1
+        try copy.start()
+        try copy.run(copy.request(.adopt, ["share": "sessions"], try changes(original, .sessions)))
+        try copy.insert(["_id": 1, "n": 1])
+        try copy.run(GroupRequest(.expireSessions, collection: .system, body: ["before": 0, "forget": 0]))
+        try copy.run(write)
+        #expect(try copy.find([:]) == [["_id": 1, "n": 1]])
+    }
+
     @Test func C11_aCopyAnswersForTheSessionsOfItsOriginal() throws {
         let original = try TestGroup()
         try original.start()

@@ -12,6 +12,8 @@ import CairnStorage
 enum AdoptedSessions {
     private static let index = IndexID(0xFFFC)
     private static let sessionBytes = 16
+    /// For how long a leader heeds them at least, whatever its wall clock says.
+    static let millisecondsMin: UInt64 = 10 * 60_000
 
     static func prefix(_ collection: CollectionID) -> [UInt8] { KeySpace.prefix(collection, index) }
 
@@ -81,15 +83,27 @@ extension Evaluator {
         _ record: SessionRecord, _ stamp: SessionStamp, _ session: SessionID, _ collection: CollectionState,
         _ context: EvaluationContext
     ) throws -> SessionRecord {
-        guard let until = collection.descriptor.retriesUntil, Int64(clamping: context.nowMilliseconds) < until,
-            let adopted = try adoptedRecord(session, of: collection.id)
-        else { return record }
+        guard awaitsRetries(collection, context), let adopted = try adoptedRecord(session, of: collection.id) else {
+            return record
+        }
         if adopted.transactionNumber > stamp.transactionNumber {
             throw Self.transactionTooOld(stamp, newest: adopted.transactionNumber)
         }
         var record = record
         if adopted.transactionNumber == stamp.transactionNumber { record.add(adopted) }
         return record
+    }
+
+    /// Whether clients may still try writes again that the collection's original has carried out. A wall clock that is
+    /// ahead must not end that time, so this leader also has to have known the collection for a while.
+    private func awaitsRetries(_ collection: CollectionState, _ context: EvaluationContext) -> Bool {
+        guard let until = collection.descriptor.retriesUntil else { return false }
+        let now = context.monotonicMilliseconds
+        guard let since = copiesKnownSince[collection.id] else {
+            copiesKnownSince[collection.id] = now
+            return true
+        }
+        return Int64(clamping: context.nowMilliseconds) < until || now < since + AdoptedSessions.millisecondsMin
     }
 
     /// What came along with a copy about a session; nil for nothing.
@@ -99,8 +113,10 @@ extension Evaluator {
 
     /// Deletes what copies brought along, once no client tries so old a write again.
     func forgetAdoptedSessions(_ context: EvaluationContext) throws {
-        let now = Int64(clamping: context.nowMilliseconds)
-        let copies = catalog.collections.values.filter { ($0.descriptor.retriesUntil ?? .max) < now }
+        copiesKnownSince = copiesKnownSince.filter { catalog[$0.key] != nil }
+        let copies = catalog.collections.values.filter {
+            $0.descriptor.retriesUntil != nil && !awaitsRetries($0, context)
+        }
         for collection in copies.sorted(by: { $0.id < $1.id }) {
             let prefix = AdoptedSessions.prefix(collection.id)
             if try !view.isEmpty(prefix: prefix) {

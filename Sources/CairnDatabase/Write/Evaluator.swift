@@ -33,6 +33,8 @@ final class Evaluator {
     var claims: [SessionID: WriteClaim] = [:]
     /// Until when, by the monotonic clock, no statement about many documents of a collection begins.
     var quietUntil: [CollectionID: UInt64] = [:]
+    /// Since when, by the same clock, this leader knows the collections that have replaced others.
+    var copiesKnownSince: [CollectionID: UInt64] = [:]
     /// The transactions of which this leader holds something.
     let transactions: TransactionTable
     /// The one whose statement is at hand, and that statement's collection as applied state has it.
