@@ -376,7 +376,12 @@ def test_many_streams_that_fall_behind_get_all_and_hold_no_node(db, cluster):
     assert sum(metric(cluster, "cairn_change_streams_open")) >= 24
     for n in range(20):
         c.insert_many({"text": "x" * 100_000, "last": k == 9} for k in range(10))
-    assert max(metric(cluster, "cairn_change_stream_lag_milliseconds")) > 0
+    # The router hears of changes after their writer has its answer.
+    deadline = time.monotonic() + 10
+    while max(metric(cluster, "cairn_change_stream_lag_milliseconds")) == 0:
+        in_time(time.monotonic() < deadline, "no stream is said to be behind")
+        c.insert_one({"last": False})
+        time.sleep(0.1)
     with ThreadPoolExecutor(24) as pool:
         seen = list(pool.map(lambda stream: ids(take(stream, 20)), streams))
     assert all(other == seen[0] for other in seen)
