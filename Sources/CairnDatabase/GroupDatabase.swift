@@ -61,7 +61,7 @@ public final class GroupDatabase {
         cursors = CursorTable(options: options)
         keyScratch.reserveCapacity(256)
         catalog = Catalog(group: group)
-        try readSystemSpace()
+        adopt(try readSystemSpace(of: engine))
     }
 
     // MARK: - Replica
@@ -175,28 +175,49 @@ public final class GroupDatabase {
     ///
     /// - Precondition: no term is under way.
     public func replaceEngine(_ engine: Engine) throws(DatabaseError) {
+        replaceEngine(engine, holding: try readSystemSpace(of: engine))
+    }
+
+    /// The same for who has to know beforehand that the tablet can be read.
+    package func replaceEngine(_ engine: Engine, holding system: SystemSpace) {
         precondition(evaluator == nil, "a leader installs no snapshot")
         cursors.removeAll(engine: self.engine)
         self.engine = engine
         damage = nil
         horizon = Version(rawValue: 0)
-        try readSystemSpace()
+        adopt(system)
     }
 
-    private func readSystemSpace() throws(DatabaseError) {
+    /// What a database keeps in memory of its tablet.
+    package struct SystemSpace {
+        let catalog: Catalog
+        let staged: StagedTransactions
+        let appliedTerm: UInt64
+        let totalsTrust: TotalsTrust
+        let appliedConfiguration: [UInt8]?
+    }
+
+    package func readSystemSpace(of engine: Engine) throws(DatabaseError) -> SystemSpace {
         do {
             // First, since what a newer level has stored may not decode.
             if let level = try engine.get(SystemKey.level.bytes[...]) { try requireKnown(Level(stored: level)) }
-            catalog = try Catalog(group: group, reading: engine)
-            staged = try StagedTransactions(reading: engine)
-            let term = try engine.get(SystemKey.appliedTerm.bytes[...])
-            appliedTerm = term.flatMap { SystemKey.number($0) } ?? 0
-            totalsTrust = TotalsTrust(
-                decoding: try engine.get(SystemKey.totalsTrust.bytes[...]), appliedTerm: appliedTerm)
-            appliedConfiguration = try engine.get(SystemKey.appliedConfiguration.bytes[...]).map { Array($0) }
+            let term = try engine.get(SystemKey.appliedTerm.bytes[...]).flatMap { SystemKey.number($0) } ?? 0
+            return SystemSpace(
+                catalog: try Catalog(group: group, reading: engine), staged: try StagedTransactions(reading: engine),
+                appliedTerm: term,
+                totalsTrust: TotalsTrust(decoding: try engine.get(SystemKey.totalsTrust.bytes[...]), appliedTerm: term),
+                appliedConfiguration: try engine.get(SystemKey.appliedConfiguration.bytes[...]).map { Array($0) })
         } catch {
             throw DatabaseError(wrapping: error)
         }
+    }
+
+    private func adopt(_ system: SystemSpace) {
+        catalog = system.catalog
+        staged = system.staged
+        appliedTerm = system.appliedTerm
+        totalsTrust = system.totalsTrust
+        appliedConfiguration = system.appliedConfiguration
     }
 
     /// Lets the engine forget versions that are older than the history kept for readers.
@@ -316,7 +337,7 @@ public final class GroupDatabase {
 
     /// Remembers damage that somebody met. Who read the tablet that this one replaced may only be done now, and says nothing about this
     /// one.
-    func note(_ error: any Error) {
+    package func note(_ error: any Error) {
         let storage = error as? StorageError ?? (error as? DatabaseError)?.storage
         guard damage == nil, let storage, storage.code == .corruption else { return }
         if let file = storage.file, !engine.hasFile(file) { return }

@@ -78,21 +78,54 @@ extension DataGroup: ReplicatedStateMachine {
         return (LogIndex(rawValue: mark), lent)
     }
 
-    /// Takes the snapshot's files into a directory of their own, and then says with one atomic write that this is the
-    /// tablet.
+    /// Takes the snapshot's files into a directory of their own, opens them, and then says with one atomic write that
+    /// this is the tablet.
     public func install(from directory: String) throws {
         precondition(!role.isLeader, "a leader installs no snapshot")
         if options.defects.contains(.omitTableFromSnapshot) {
             let table = try fileSystem.list(directory).last { $0.hasSuffix(".sst") }
             if let table { try fileSystem.remove("\(directory)/\(table)") }
         }
+        let tablet = try TabletDirectory.stage(from: directory, in: self.directory, fileSystem)
+        let (engine, system) = try open(staged: tablet)
         // What the old tablet could not flush is in the new one.
         try? database.engine.close()
-        let tablet = try TabletDirectory.install(from: directory, in: self.directory, fileSystem)
-        try database.replaceEngine(try openEngine(tablet))
+        do { try TabletDirectory.switchTo(tablet, in: self.directory, fileSystem) } catch {
+            try? engine.close()
+            throw error
+        }
+        database.replaceEngine(engine, holding: system)
         openingDamage = nil
         endWatches(.met)
         try TabletDirectory.removeOthers(than: tablet, in: self.directory, fileSystem)
+    }
+
+    private func open(staged tablet: String) throws -> (Engine, GroupDatabase.SystemSpace) {
+        var opened: Engine?
+        do {
+            let engine = try openEngine(tablet)
+            opened = engine
+            return (engine, try database.readSystemSpace(of: engine))
+        } catch {
+            try? opened?.close()
+            try? fileSystem.removeTree(tablet)
+            throw Self.isDamage(error) ? ReplicationError(.damaged, group: group, "\(error)") : error
+        }
+    }
+
+    public func scrub() {
+        guard !isScrubbing else { return }
+        let engine = database.engine
+        let work: @Sendable () -> StorageError? = {
+            do throws(StorageError) { try engine.verify() } catch { return error }
+            return nil
+        }
+        let conclude: (StorageError?) -> Void = { [weak self] error in
+            self?.isScrubbing = false
+            if let error { self?.database.note(error) }
+        }
+        isScrubbing = true
+        if let readers { readers.runLong(work, then: conclude) } else { conclude(work()) }
     }
 
     public var damage: String? {

@@ -40,6 +40,7 @@ public final class DataGroup {
     public let database: GroupDatabase
     /// Why the tablet could not be opened; nil if it could.
     var openingDamage: String?
+    var isScrubbing = false
     let fileSystem: any FileSystem
     let openEngine: (String) throws -> Engine
     /// Nil: everything is read where it is asked for.
@@ -149,7 +150,7 @@ public final class DataGroup {
     }
 
     /// Whether a tablet failed because its bytes are not what was written. A key that is missing is no damage.
-    private static func isDamage(_ error: any Error) -> Bool {
+    static func isDamage(_ error: any Error) -> Bool {
         switch error {
         case let error as StorageError: error.code == .corruption
         case let error as DatabaseError: error.code == .corruption || error.storage?.code == .corruption

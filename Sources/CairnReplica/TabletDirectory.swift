@@ -30,13 +30,12 @@ enum TabletDirectory {
         return name
     }
 
-    /// Gives the files in `source` names in a new tablet directory and makes that the group's tablet.
+    /// Gives the files in `source` names in a new tablet directory, which is a leftover until it is switched to.
     /// - Returns: its path.
-    static func install(from source: String, in directory: String, _ fileSystem: any FileSystem) throws -> String {
+    static func stage(from source: String, in directory: String, _ fileSystem: any FileSystem) throws -> String {
         let current = try name(in: directory, fileSystem)
         let number = current.split(separator: "-").dropFirst().first.flatMap { Int($0) } ?? 0
-        let new = "\(first)-\(number + 1)"
-        let target = "\(directory)/\(new)"
+        let target = "\(directory)/\(first)-\(number + 1)"
         // A former attempt may have left some of it.
         try fileSystem.removeTree(target)
         try fileSystem.createDirectory(target)
@@ -47,9 +46,13 @@ enum TabletDirectory {
             }
         }
         try fileSystem.synchronizeDirectory(target)
-        try fileSystem.replace("\(directory)/\(pointer)", with: Array(new.utf8))
         try fileSystem.removeTree(source)
         return target
+    }
+
+    /// Makes what was staged the group's tablet.
+    static func switchTo(_ staged: String, in directory: String, _ fileSystem: any FileSystem) throws {
+        try fileSystem.replace("\(directory)/\(pointer)", with: Array(staged.utf8.dropFirst(directory.utf8.count + 1)))
     }
 
     /// Writes down that the present tablet is damaged and how, for starts that might not notice.

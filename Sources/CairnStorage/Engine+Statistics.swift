@@ -53,6 +53,9 @@ extension Engine {
     /// - Throws: ``StorageError`` with code `corruption` and the place of the first damage.
     public func verify() throws(StorageError) {
         try checkOpen()
-        for table in view.withLock({ $0.tables.all }) { try table.reader().verify() }
+        for table in view.withLock({ $0.tables.all }) {
+            try checkOpen()
+            try table.verify()
+        }
     }
 }

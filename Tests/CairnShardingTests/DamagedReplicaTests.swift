@@ -98,6 +98,34 @@ struct DamagedReplicaTests {
         #expect(try disk.list("/groups/1") == ["TABLET", "tablet-1"])
     }
 
+    @Test(arguments: [false, true])
+    func B28_aDamagedSnapshotIsRefusedAndTheTabletStays(isCut: Bool) throws {
+        let disk = try makeDisk()
+        for table in try tables(disk, in: "/snapshot") {
+            if isCut { try disk.cut(table, to: 100) } else { try disk.flipBit(2, ofByte: 60, in: table) }
+        }
+        let replica = try makeReplica(disk)
+        let applied = replica.appliedIndex
+        #expect { try replica.install(from: "/snapshot") } throws: { ($0 as? ReplicationError)?.code == .damaged }
+        #expect(replica.damage == nil && replica.appliedIndex == applied)
+        #expect(replica.database.descriptor(of: descriptor.id) == descriptor)
+        try replica.database.engine.verify()
+        #expect(try disk.list("/groups/1") == ["tablet"])
+        try replica.close()
+        #expect(try makeReplica(disk).appliedIndex == applied)
+    }
+
+    @Test func B28_aScrubFindsDamageThatNobodyHasRead() throws {
+        let disk = try makeDisk()
+        let replica = try makeReplica(disk)
+        replica.scrub()
+        #expect(replica.damage == nil)
+        for table in try tables(disk, in: "/groups/1/tablet") { try disk.flipBit(2, ofByte: 60, in: table) }
+        #expect(replica.damage == nil)
+        replica.scrub()
+        #expect(replica.damage?.contains("corruption") == true)
+    }
+
     /// Who reads on another thread may come back when the tablet has been replaced.
     @Test func B28_damageOfATabletThatWasReplacedIsNoneOfTheNewOne() throws {
         let disk = try makeDisk()

@@ -403,7 +403,7 @@ struct DataGroupTests {
         try group.settle()
         let index = try group.replica.checkpoint(into: "/snapshot")
         var outcomes: Set<UInt64> = []
-        for operations in 0..<60 {
+        for operations in 0..<90 {
             let world = disk.copy(seed: UInt64(operations))
             let open: (String) throws -> Engine = { directory in
                 try Engine.open(

@@ -17,13 +17,11 @@ import Testing
         try Self.run(seed)
     }
 
-    /// The limit is described in `CairnReplication.md`. Intermittent, since any change may lead the seed elsewhere.
-    @Test func aReplicaOutlivesASnapshotWithADamagedTableOfItsLeader() throws {
-        try withKnownIssue("the replica stops until its node restarts", isIntermittent: true) {
-            try Self.run(123_858_930_176)
-        } matching: { issue in
-            issue.error.map { "\($0)".contains("a snapshot could not be installed: storage: corruption") } ?? false
-        }
+    /// In the first a leader's damaged table went into a snapshot; in the second a leader with a clock far ahead got
+    /// a write again that was carried out before its collection was spread.
+    @Test(arguments: [123_858_930_176, 12_390_180_020])
+    func seedsThatHaveFoundFaults(seed: UInt64) throws {
+        try Self.run(seed)
     }
 
     @Test(arguments: Seeds.range(count: 20))

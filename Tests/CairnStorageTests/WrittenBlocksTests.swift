@@ -88,6 +88,16 @@ import Testing
         try engine.close()
     }
 
+    @Test func aScrubReadsWhatAnOpenTableHasInMemory() throws {
+        let disk = SimulatedFileSystem(seed: 1)
+        let engine = try EngineFaultTests.filled(disk, options(), count: Self.count)
+        try engine.verify()
+        let table = try #require(EngineFaultTests.files(disk, ".sst").first)
+        try disk.flipBit(0, ofByte: Int(try disk.size(of: table)) - 20, in: table)
+        #expect { try engine.verify() } throws: { ($0 as? StorageError)?.code == .corruption }
+        try engine.close()
+    }
+
     @Test func aValueOfMegabytesComesToTheCacheWhenItIsRead() throws {
         var options = options()
         let cache = BlockCache(capacityBytes: 256 << 20)

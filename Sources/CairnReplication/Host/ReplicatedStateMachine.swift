@@ -32,6 +32,9 @@ public protocol ReplicatedStateMachine: AnyObject {
     /// ``install(from:)``; the positions above count for nothing until then.
     var damage: String? { get }
 
+    /// Reads all of the tablet in the background, because a copy of it was of no use. ``damage`` tells what is found.
+    func scrub()
+
     /// The damaged tablet is to be replaced: makes sure that a restart does not take it for a sound one.
     func noteDamage() throws
 
@@ -60,6 +63,9 @@ public protocol ReplicatedStateMachine: AnyObject {
     ///
     /// The directory is complete and synced. The switch must be atomic: after a power cut at any moment the tablet is the old
     /// one or the new one. On return it is durable, ``appliedIndex`` is the copy's, and the directory is gone or of no use.
+    ///
+    /// - Throws: a ``ReplicationError`` of code `damaged` when the copy cannot be read; the tablet is as it was then.
+    ///   After any other error the host stops the group on this node.
     func install(from directory: String) throws
 
     /// Asks for ``durableIndex`` to advance, because the log that only this tablet pins grows too long. Returns at once.
@@ -77,6 +83,7 @@ extension ReplicatedStateMachine {
 
     /// A tablet that cannot tell never is.
     public var damage: String? { nil }
+    public func scrub() {}
     public func noteDamage() {}
 }
 

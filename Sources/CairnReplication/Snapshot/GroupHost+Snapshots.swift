@@ -144,6 +144,7 @@ extension GroupHost {
         } catch {
             onGroupFailure?(
                 ReplicationError(.snapshotIO, group: replica.group, "a snapshot's file cannot be read: \(error)"))
+            if error.code == .corruption { replica.stateMachine.scrub() }
             send(.cancel(sender.transfer), to: sender.peer, of: replica.group)
             end(sender, of: replica, failed: true)
         }
@@ -228,6 +229,8 @@ extension GroupHost {
             end(sender, of: replica, failed: false)
             replica.core.reportSnapshot(to: sender.peer, result: .failed)
         case .failed:
+            // All of it has arrived as it was read here, so the next one may be no better.
+            if sender.acknowledged == sender.totalBytes { replica.stateMachine.scrub() }
             end(sender, of: replica, failed: true)
         case .unknown:
             sender.startOver()
@@ -344,7 +347,7 @@ extension GroupHost {
         if replica.receiver === receiver { end(receiver, of: replica, .obsolete) }
     }
 
-    private func giveUp(_ receiver: SnapshotReceiver, of replica: Replica, _ error: FileError) {
+    private func giveUp(_ receiver: SnapshotReceiver, of replica: Replica, _ error: any Error) {
         onGroupFailure?(
             ReplicationError(.snapshotIO, group: replica.group, "a snapshot cannot be received: \(error)"))
         end(receiver, of: replica, .failed)
@@ -366,6 +369,9 @@ extension GroupHost {
         }
         do {
             try replica.stateMachine.install(from: receiver.directory)
+        } catch let error as ReplicationError where error.code == .damaged {
+            replica.core.snapshotRefused(metadata)
+            return giveUp(receiver, of: replica, error)
         } catch {
             fail(
                 replica,

@@ -58,4 +58,9 @@ final class Table: Sendable {
             return fresh
         }
     }
+
+    /// Reads all of the file. It is opened anew, because an open table has its index and its filter in memory.
+    func verify() throws(StorageError) {
+        try TableReader(description, path: path, fileSystem: fileSystem, cache: cache).verify()
+    }
 }

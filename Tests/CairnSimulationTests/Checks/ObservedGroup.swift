@@ -36,6 +36,7 @@ final class ObservedGroup: ReplicatedStateMachine {
 
     func checkpoint(into directory: String) throws -> LogIndex { try group.checkpoint(into: directory) }
     func install(from directory: String) throws { try group.install(from: directory) }
+    func scrub() { group.scrub() }
     /// Tablets are small here, and snapshots are to wait for flushes all the same.
     var unflushedBytes: Int { group.unflushedBytes * 16 }
     func advanceDurability() { group.advanceDurability() }
