@@ -17,9 +17,11 @@ import Testing
         try Self.run(seed)
     }
 
-    /// In the first a leader's damaged table went into a snapshot; in the second a leader with a clock far ahead got
-    /// a write again that was carried out before its collection was spread.
-    @Test(arguments: [123_858_930_176, 12_390_180_020])
+    @Test(arguments: [
+        123_858_930_176,  // A leader's damaged table goes into a snapshot.
+        12_390_180_020,  // A leader whose clock is far ahead gets a write from before a spreading again.
+        502_123,  // A candidate wins a term that is over.
+    ])
     func seedsThatHaveFoundFaults(seed: UInt64) throws {
         try Self.run(seed)
     }

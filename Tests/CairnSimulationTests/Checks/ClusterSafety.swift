@@ -6,7 +6,8 @@ import CairnReplication
 /// - Election safety: a term has one leader, and a node one vote in it, over restarts too.
 /// - Terms never go back: what a node has shown in a message it knows after a restart.
 /// - State machine safety: an index holds one entry, whoever applies it; each life applies each entry once and in order.
-/// - Leader completeness, as far as it shows: a new leader's log reaches at least as far as anyone has applied.
+/// - Leader completeness, as far as it shows: a new leader's log reaches at least as far as anyone had applied before
+///   a later term had a leader.
 final class ClusterSafety {
     private struct Seat: Hashable {
         let group: GroupID
@@ -30,6 +31,8 @@ final class ClusterSafety {
 
     private unowned let simulation: Simulation
     private var leaders: [Seat: NodeID] = [:]
+    /// How far anyone had applied when each term got its leader.
+    private var appliedBefore: [Seat: LogIndex] = [:]
     private var votes: [Ballot: NodeID] = [:]
     private var shownTerms: [Place: Term] = [:]
     private var entries: [GroupID: [LogIndex: Applied]] = [:]
@@ -79,6 +82,7 @@ final class ClusterSafety {
         if let other, other != node {
             simulation.fail("election safety: \(other) and \(node) lead \(group) in term \(term)")
         }
+        if other == nil { appliedBefore[Seat(group: group, term: term)] = lastApplied[group] ?? .zero }
         newLeaders.append(Place(group: group, node: node))
     }
 
@@ -87,9 +91,12 @@ final class ClusterSafety {
         guard !newLeaders.isEmpty else { return }
         for place in newLeaders where place.node == node {
             guard let status = host.status(of: place.group), status.role.isLeader else { continue }
-            if status.lastLogIndex < lastApplied[place.group] ?? .zero {
+            // Votes may be so slow that they make a leader of a term that is over. It commits nothing.
+            let later = appliedBefore.filter { $0.key.group == place.group && $0.key.term > status.term }
+            let applied = later.values.min() ?? lastApplied[place.group] ?? .zero
+            if status.lastLogIndex < applied {
                 simulation.fail(
-                    "leader completeness: \(node) leads \(place.group) with a log to \(status.lastLogIndex), others have applied \(lastApplied[place.group]!)"
+                    "leader completeness: \(node) leads \(place.group) with a log to \(status.lastLogIndex), others have applied \(applied)"
                 )
             }
         }
