@@ -124,6 +124,25 @@ struct ShardingTests {
         #expect(asked.count == 3, "every voter is asked in turn")
     }
 
+    @Test func aReplicaThatNamesAFormerLeaderForEverHidesNoNode() {
+        let nodes = (1...5).map { NodeID(rawValue: $0) }
+        let layout = ClusterLayout.spread(
+            nodes: nodes.map { NodeDescription(id: $0, clientAddress: "", peerAddress: "", httpAddress: "") },
+            dataGroups: 1, replicas: 3)
+        for stale in nodes {
+            for former in nodes where former != stale {
+                var hints = LeaderHints(layout: layout)
+                var asked: Set<NodeID> = []
+                for _ in 0..<2 * nodes.count {
+                    let node = hints.node(leading: .meta)!
+                    asked.insert(node)
+                    if node == stale { hints.note(leader: former, of: .meta) } else { hints.doubt(node, of: .meta) }
+                }
+                #expect(asked == Set(nodes), "\(stale) names \(former)")
+            }
+        }
+    }
+
     @Test func catalogEntriesSurviveTheirDocuments() throws {
         let descriptor = CollectionDescriptor(
             id: CollectionID(100), uuid: Array(0..<16), database: "d", name: "c", epoch: 5,

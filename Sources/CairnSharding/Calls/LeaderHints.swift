@@ -7,6 +7,9 @@ struct LeaderHints {
     /// way.
     private var candidates: [GroupID: [NodeID]] = [:]
     private var believed: [GroupID: NodeID] = [:]
+    /// Whose turn it was last. Hints do not move it: a replica that was left behind names the same former leader for
+    /// ever, and going on from that one could lead back to it without passing the others.
+    private var tried: [GroupID: NodeID] = [:]
 
     init(layout: ClusterLayout) { adopt(layout) }
 
@@ -33,7 +36,9 @@ struct LeaderHints {
     /// The node did not lead, or did not answer: the next in turn, unless someone else is believed in by now.
     mutating func doubt(_ node: NodeID, of group: GroupID) {
         guard believed[group] == node, let candidates = candidates[group], !candidates.isEmpty else { return }
-        let position = candidates.firstIndex(of: node).map { $0 + 1 } ?? 0
-        believed[group] = candidates[position % candidates.count]
+        var position = candidates.firstIndex(of: tried[group] ?? node).map { $0 + 1 } ?? 0
+        if candidates[position % candidates.count] == node { position += 1 }
+        tried[group] = candidates[position % candidates.count]
+        believed[group] = tried[group]
     }
 }
