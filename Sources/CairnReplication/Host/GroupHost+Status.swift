@@ -42,6 +42,7 @@ extension GroupHost {
                     ReplicaStatus.SnapshotProgress(acknowledgedBytes: $0.acknowledged, totalBytes: $0.totalBytes)
                 })
         }
+        let refusal = replica.damagedSnapshot.flatMap { $0.index > replica.stateMachine.appliedIndex ? $0.error : nil }
         return ReplicaStatus(
             group: group, role: replica.role, term: core.term, commitIndex: core.commit,
             appliedIndex: replica.stateMachine.appliedIndex, durableIndex: replica.stateMachine.durableIndex,
@@ -50,7 +51,7 @@ extension GroupHost {
             incomingSnapshot: replica.receiver.map {
                 ReplicaStatus.SnapshotProgress(acknowledgedBytes: $0.received, totalBytes: $0.totalBytes)
             },
-            isQuiet: core.isQuiet, failure: replica.failure ?? replica.damage ?? failure)
+            isQuiet: core.isQuiet, failure: replica.failure ?? replica.damage ?? refusal ?? failure)
     }
 }
 

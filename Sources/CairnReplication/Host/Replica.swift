@@ -26,6 +26,8 @@ final class Replica {
     var failure: ReplicationError?
     /// What is wrong with the tablet. With peers the replica is being rebuilt; alone it goes on with what can be read.
     var damage: ReplicationError?
+    /// The last snapshot, if it was refused as damaged. It is the replica's trouble until that has got as far.
+    var damagedSnapshot: (index: LogIndex, error: ReplicationError)?
     /// Whether anyone else takes part: alone, there is nobody to hand over to.
     var hasPeers: Bool
 

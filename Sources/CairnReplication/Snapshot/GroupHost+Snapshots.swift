@@ -347,7 +347,7 @@ extension GroupHost {
         if replica.receiver === receiver { end(receiver, of: replica, .obsolete) }
     }
 
-    private func giveUp(_ receiver: SnapshotReceiver, of replica: Replica, _ error: any Error) {
+    private func giveUp(_ receiver: SnapshotReceiver, of replica: Replica, _ error: FileError) {
         onGroupFailure?(
             ReplicationError(.snapshotIO, group: replica.group, "a snapshot cannot be received: \(error)"))
         end(receiver, of: replica, .failed)
@@ -371,7 +371,12 @@ extension GroupHost {
             try replica.stateMachine.install(from: receiver.directory)
         } catch let error as ReplicationError where error.code == .damaged {
             replica.core.snapshotRefused(metadata)
-            return giveUp(receiver, of: replica, error)
+            let refusal = ReplicationError(
+                .damaged, group: replica.group,
+                "the snapshot of node \(receiver.sender.rawValue) is damaged and was refused: \(error.message)")
+            replica.damagedSnapshot = (metadata.position.index, refusal)
+            onGroupFailure?(refusal)
+            return end(receiver, of: replica, .failed)
         } catch {
             fail(
                 replica,
@@ -389,6 +394,7 @@ extension GroupHost {
         }
         replica.unapplied = []
         replica.damage = nil
+        replica.damagedSnapshot = nil
         replica.core.snapshotInstalled(metadata)
         statistics.snapshotsInstalled += 1
         end(receiver, of: replica, .installed)
