@@ -268,20 +268,23 @@ def test_E12_cursors_and_sessions_are_their_users_own(closed, shop):
         assert len(list(cursor)) == 49
 
 
-def test_E12_a_retried_write_is_answered_to_its_own_user_only(closed, shop):
-    def change(client):
-        session = client.start_session()
-        session._materialize()
-        session._server_session.session_id = {"id": Binary(b"7" * 16, 4)}
-        fields = {"query": {"_id": 1}, "update": {"$inc": {"n": 1}}, "new": True}
-        reply = client[shop.name].command(
-            "findAndModify", "stones", txnNumber=Int64(1), session=session, **fields
-        )
-        return reply["value"]["n"]
+def count_once(database):
+    """Sends the same numbered write each time, as a driver does that tries it again."""
+    session = database.client.start_session()
+    session._materialize()
+    session._server_session.session_id = {"id": Binary(b"7" * 16, 4)}
+    fields = {"query": {"_id": 1}, "update": {"$inc": {"n": 1}}, "new": True}
+    reply = database.command(
+        "findAndModify", "stones", txnNumber=Int64(1), session=session, **fields
+    )
+    return reply["value"]["n"]
 
+
+def test_E12_a_retried_write_is_answered_to_its_own_user_only(closed, shop):
     ada, eve = (closed.user(f"readWrite@{shop.name}") for _ in range(2))
     order = [(ada, 1), (ada, 2), (eve, 1)]
-    assert [change(closed.login(name, node)) for name, node in order] == [1, 1, 2]
+    clients = [closed.login(name, node) for name, node in order]
+    assert [count_once(client[shop.name]) for client in clients] == [1, 1, 2]
 
 
 class Tail(threading.Thread):
@@ -419,7 +422,8 @@ def test_users_outlive_their_nodes(closed, shop):
 
 def test_an_open_cluster_is_closed_node_by_node_while_clients_write():
     with running(Closed(CAIRN_SECURITY_USERS="off")) as cluster:
-        name = cluster.user("readWrite@shop")
+        name = cluster.user("readWrite@shop", "readWrite@till")
+        cluster.login(name).till.stones.insert_one({"_id": 1})
         written, failures, is_over = [], [], threading.Event()
 
         def write():
@@ -445,6 +449,7 @@ def test_an_open_cluster_is_closed_node_by_node_while_clients_write():
                     cluster.run("up")
                 assert code(cluster.node(2).other.stones.find_one) == stranger
                 assert code(cluster.login(name, 2).other.stones.find_one) == user
+                assert count_once(cluster.login(name, 2).till) == 1
         finally:
             is_over.set()
             writer.join()

@@ -126,7 +126,9 @@ extension NodeLoop {
                 return Router.errorReply(error)
             }
             routed.unreadable = request.unreadable
-            if let account = heldAccount(on: connection) { routed.attribute(to: account) }
+            if let account = connection.login.account {
+                routed.attribute(to: account, isHeld: heldAccount(on: connection) != nil)
+            }
             let reply = await route(routed)
             if case .int32(let count)? = reply["n"] { connection.lastWriteCount = count }
             return reply

@@ -60,8 +60,11 @@ public struct ClientCommand: Sendable {
     }
 
     /// Makes it a user's command. Its session is that user's alone from here on.
-    package mutating func attribute(to account: Account) {
-        self.account = account
+    ///
+    /// - Parameter isHeld: whether the user's rights bound it. The session is the same either way: while a cluster is
+    ///   being closed, a write may be tried again on a node that has another mode.
+    package mutating func attribute(to account: Account, isHeld: Bool) {
+        if isHeld { self.account = account }
         session = session.map {
             SessionStamp(
                 sessionHigh: $0.sessionHigh ^ account.sessionKey.high,
