@@ -115,6 +115,30 @@ struct DamagedReplicaTests {
         #expect(try makeReplica(disk).appliedIndex == applied)
     }
 
+    @Test func A43_aDiskThatFillsDuringAnInstallationIsNoDamageAndLeavesOneWholeTablet() throws {
+        var failures: Set<Bool> = []
+        for write in 1...12 {
+            let disk = try makeDisk()
+            let replica = try makeReplica(disk)
+            let applied = replica.appliedIndex
+            _ = disk.inject(DiskFault(.error(.outOfSpace), on: .write, nth: write, lasts: true))
+            do {
+                try replica.install(from: "/snapshot")
+                failures.insert(false)
+            } catch {
+                #expect((error as? ReplicationError)?.code != .damaged, "write \(write)")
+                failures.insert(true)
+            }
+            disk.removeFaults()
+            try replica.close()
+            let again = try makeReplica(disk)
+            #expect(again.damage == nil && again.appliedIndex == applied, "write \(write)")
+            try again.database.engine.verify()
+            #expect(try disk.list("/groups/1").count { $0.hasPrefix("tablet") } == 1, "write \(write)")
+        }
+        #expect(failures.count == 2, "the disk fills before the end and after it")
+    }
+
     @Test func B28_aScrubFindsDamageThatNobodyHasRead() throws {
         let disk = try makeDisk()
         let replica = try makeReplica(disk)
