@@ -4,6 +4,7 @@ import contextlib
 import os
 import pathlib
 import re
+import selectors
 import shutil
 import socket
 import ssl
@@ -24,6 +25,7 @@ from timing import in_time
 
 CAIRN = os.environ.get("CAIRN_BINARY", str(ROOT / ".build/release/cairn"))
 FAKETIME = ["faketime", "-f"]
+HERD = 800
 
 
 def cairn(*words, before=(), check=True, **environment):
@@ -111,6 +113,54 @@ def within(seconds, check):
     while not check():
         in_time(time.monotonic() < deadline, "the deadline has passed")
         time.sleep(0.1)
+
+
+class Newcomer:
+    """A connection whose handshake goes on only when it is told to."""
+
+    def __init__(self, port, context):
+        self.socket = connect(port)
+        self.incoming, self.outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self.tls = context.wrap_bio(
+            self.incoming, self.outgoing, server_hostname="127.0.0.1"
+        )
+        with contextlib.suppress(ssl.SSLWantReadError):
+            self.tls.do_handshake()
+
+    def send(self):
+        self.socket.sendall(self.outgoing.read())
+
+    def complete(self, step):
+        while True:
+            try:
+                return step()
+            except ssl.SSLWantReadError:
+                received = self.socket.recv(65536)
+                in_time(received, "the node has ended a handshake")
+                self.incoming.write(received)
+
+
+def test_F08_a_herd_of_handshakes_keeps_nobody_waiting(secure):
+    context = secure.certificates.context(secure.certificates.ada)
+    with contextlib.ExitStack() as stack, selectors.DefaultSelector() as answered:
+        bystander = stack.enter_context(connect(secure.base, context))
+        herd = [Newcomer(secure.base, context) for _ in range(HERD)]
+        for newcomer in herd:
+            stack.enter_context(newcomer.socket)
+            answered.register(newcomer.socket, selectors.EVENT_READ)
+        # Connections are taken in order, so all of the herd's are by now.
+        assert is_answered(secure.base, context, HELLO)
+        for newcomer in herd:
+            newcomer.send()
+        bystander.sendall(HELLO)
+        assert bystander.recv(4096)
+        in_time(len(answered.select(0)) < HERD, "the bystander came behind the herd")
+        for newcomer in herd:
+            newcomer.complete(newcomer.tls.do_handshake)
+            newcomer.tls.write(HELLO)
+        for newcomer in herd:
+            newcomer.send()
+        assert all(b"isWritablePrimary" in one.complete(one.tls.read) for one in herd)
 
 
 def test_the_connection_string_of_a_secure_cluster_works_and_outlives_a_node(secure):

@@ -24,6 +24,8 @@ final class LoopTurns {
     private var waiting: Deque<() -> Void> = []
     /// Work that runs in the next turn, all of it, ahead of ``waiting``.
     private var forNextTurn: [() -> Void] = []
+    /// Steps of handshakes. All of them have one place in ``waiting``, so that other work is not behind thousands.
+    private var newcomers: Deque<() -> Void> = []
     /// Whether somebody tells this object of the ends of turns; without, it has to guess.
     private var isObserved = false
     private var isScheduled = false
@@ -89,6 +91,25 @@ final class LoopTurns {
         }
         turns.forNextTurn.append(work)
         turns.schedule()
+    }
+
+    /// Runs a step of a new connection's handshake on the calling loop: at once, unless the turn has had its share.
+    ///
+    /// - Parameter isUrgent: whether it goes ahead of the steps that wait.
+    static func admit(isUrgent: Bool, _ step: @escaping () -> Void) {
+        guard let turns = unsafe ofThread.currentValue, turns.isObserved,
+            turns.isOver(now: LoopClock.monotonicNanoseconds) || !turns.newcomers.isEmpty
+        else { return step() }
+        if turns.newcomers.isEmpty { turns.afterOthers(turns.admitSome) }
+        if isUrgent { turns.newcomers.prepend(step) } else { turns.newcomers.append(step) }
+    }
+
+    private func admitSome() {
+        while let step = newcomers.popFirst() {
+            step()
+            if isOver(now: LoopClock.monotonicNanoseconds) { break }
+        }
+        if !newcomers.isEmpty { afterOthers(admitSome) }
     }
 
     /// Sees to it that the loop comes back to what waits: a timer that is not due yet has it look at its sockets first,

@@ -33,7 +33,12 @@ final class TLSDoor: Sendable {
 
     /// To be called before the channel gets its other handlers.
     func protect(_ channel: any Channel) throws {
-        if mode != .off { try channel.pipeline.syncOperations.addHandler(FirstBytes(self)) }
+        if mode != .off {
+            // Peers do not wait behind clients, and ``pendingMax`` bounds how many of them shake hands at a time.
+            let pace = port == .peer ? nil : HandshakePace()
+            if let pace { try channel.pipeline.syncOperations.addHandler(pace) }
+            try channel.pipeline.syncOperations.addHandler(FirstBytes(self, behind: pace))
+        }
         guard port != .client else { return }
         let oldest = pending.withLock { pending in
             pending[ObjectIdentifier(channel)] = channel
@@ -60,7 +65,7 @@ final class TLSDoor: Sendable {
     /// The node's page may be read in the clear from its own machine, where nobody can listen in.
     private func takesClear(from channel: any Channel) -> Bool { mode != .require || port == .http && channel.isLocal }
 
-    private func beginTLS(behind context: ChannelHandlerContext) throws {
+    private func beginTLS(behind context: ChannelHandlerContext, _ pace: HandshakePace?) throws {
         let (channel, remote) = (context.channel, context.remoteAddress)
         guard let material = tls.material,
             let secrets = port == .peer ? material.forPeers?.accepting : material.forClients
@@ -68,6 +73,7 @@ final class TLSDoor: Sendable {
         let handshake = Handshake(timeout: Self.handshakeTime) { [self] in
             try tls.admit($0, on: channel, asNode: port == .peer)
         } completion: { [self] failure in
+            if failure == nil { pace?.end() }
             if let failure { log(refusal: "TLS: \(failure)", of: remote) } else { settle(channel) }
         }
         try context.pipeline.syncOperations.addHandlers(
@@ -78,11 +84,12 @@ final class TLSDoor: Sendable {
         typealias InboundIn = ByteBuffer
 
         private let door: TLSDoor
+        private let pace: HandshakePace?
         private var bytes = ByteBuffer()
         private var timer: Scheduled<Void>?
         private var isRefused = false
 
-        init(_ door: TLSDoor) { self.door = door }
+        init(_ door: TLSDoor, behind pace: HandshakePace?) { (self.door, self.pace) = (door, pace) }
 
         func handlerAdded(context: ChannelHandlerContext) {
             guard door.mode == .require else { return }
@@ -95,14 +102,16 @@ final class TLSDoor: Sendable {
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
             guard !isRefused else { return }
+            LoopTurns.beginHere()
             bytes.writeImmutableBuffer(unwrapInboundIn(data))
             // A record of the handshake, in a version 3.x, with a ClientHello (RFC 8446, 5.1 and 4).
             let first = Array(bytes.readableBytesView.prefix(6))
             guard first.count == 6 || first.first != 22 else { return }
             do {
                 if first.count == 6, first[0] == 22, first[1] == 3, (1...4).contains(first[2]), first[5] == 1 {
-                    try door.beginTLS(behind: context)
+                    try door.beginTLS(behind: context, pace)
                 } else if door.takesClear(from: context.channel) {
+                    pace?.end()
                     door.settle(context.channel)
                 } else {
                     throw Handshake.Failure("it does not speak TLS, which this node requires")
