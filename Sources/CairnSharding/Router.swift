@@ -196,7 +196,10 @@ public final class Router {
         expireTransactions()
         keepTransactions()
         hub.tick()
-        closeAtGroups(cursors.removeIdle(now: clock.nanoseconds, after: options.cursorIdleNanoseconds))
+        let (now, idle) = (clock.nanoseconds, options.cursorIdleNanoseconds)
+        clock.forEachInTurns(cursors.ids) { [weak self] id in
+            if let cursor = self?.cursors.removeIfIdle(id, now: now, after: idle) { self?.closeAtGroups(cursor) }
+        }
     }
 
     func makeObjectID() -> ObjectID {

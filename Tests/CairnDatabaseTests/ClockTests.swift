@@ -106,6 +106,7 @@ import Testing
         group.advance(group.options.cursorIdleMillisecondsMax + 1)
         group.database.closeIdleCursors(group.context)
         #expect(try group.error(group.request(.getMore, ["cursor": cursor, "batchSize": 2])).code == .cursorNotFound)
+        #expect(group.database.takeFreeingOfCursors() != nil, "another thread frees it")
     }
 
     @Test func A16_anHourForwardOrBackInOneStepEndsNothingEarly() throws {

@@ -97,6 +97,19 @@ import Testing
         #expect(gateway.calls == 100 && clock.waiting.isEmpty)
     }
 
+    @Test func idleCursorsEndInTurnsAndOneThatIsUsedMeanwhileStays() throws {
+        for number in 1...100 { _ = try open(["find": "stones", "lsid": .document(session(UInt8(number)))]) }
+        clock.nanoseconds += 31 * 60 * Self.second
+        clock.isTurnOver = true
+        router.tick()
+        #expect(router.openCursors == 99)
+        let used = try #require(router.cursors.sessionIDs.first)
+        router.noteUse(ofSession: used)
+        clock.isTurnOver = false
+        clock.takeNextTurn()
+        #expect(router.openCursors == 1 && router.cursors.sessionIDs == [used])
+    }
+
     @Test func aFullTableIsNotSearchedForEachCursorThatIsRefused() throws {
         for _ in 0..<3 { _ = try open(["find": "stones"]) }
         let now = 20 * Self.second

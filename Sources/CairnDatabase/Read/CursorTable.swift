@@ -148,7 +148,7 @@ final class CursorTable {
     private let options: GroupDatabaseOptions
     private var cursors: [Int64: Entry] = [:]
     private var state: UInt64
-    /// Long queries that were closed before their ends. They may take long to free, too.
+    /// Those that may take long to free: long queries that were closed before their ends, and all that nobody closed.
     private var closed: [OpenCursor] = []
     /// When a full table may be searched again. A search looks at every cursor, and a refusal has to be cheap.
     private var nextSearch: UInt64 = 0
@@ -195,12 +195,13 @@ final class CursorTable {
         return cursors[id]?.cursor
     }
 
+    /// - Parameter isOneOfMany: whether thousands may be closed with it.
     /// - Returns: whether there was such a cursor.
     @discardableResult
-    func remove(_ id: Int64, engine: Engine) -> Bool {
+    func remove(_ id: Int64, engine: Engine, isOneOfMany: Bool = false) -> Bool {
         guard let entry = cursors.removeValue(forKey: id) else { return false }
         engine.release(entry.cursor.version)
-        if entry.cursor.isLong, closed.count < options.cursorsMax { closed.append(entry.cursor) }
+        if entry.cursor.isLong || isOneOfMany, closed.count < options.cursorsMax { closed.append(entry.cursor) }
         return true
     }
 
@@ -217,14 +218,9 @@ final class CursorTable {
         cursors = [:]
     }
 
-    /// Closes cursors of a collection that was dropped.
-    func removeAll(of collection: CollectionID, engine: Engine) {
-        for (id, entry) in cursors where entry.cursor.collection == collection { remove(id, engine: engine) }
-    }
-
     func closeIdle(now: UInt64, engine: Engine) {
         for (id, entry) in cursors where entry.lastUsed + options.cursorIdleMillisecondsMax < now {
-            remove(id, engine: engine)
+            remove(id, engine: engine, isOneOfMany: true)
         }
     }
 
@@ -232,7 +228,7 @@ final class CursorTable {
     private func closeForgotten(now: UInt64, engine: Engine) {
         let resting = cursors.filter { $0.value.lastUsed + Self.restMilliseconds <= now }
         let oldest = resting.sorted { $0.value.lastUsed < $1.value.lastUsed }
-        for (id, _) in oldest.prefix(options.cursorsMax / 10 + 1) { remove(id, engine: engine) }
+        for (id, _) in oldest.prefix(options.cursorsMax / 10 + 1) { remove(id, engine: engine, isOneOfMany: true) }
     }
 
     private static let restMilliseconds: UInt64 = 10_000

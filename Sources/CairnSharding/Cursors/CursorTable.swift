@@ -138,16 +138,18 @@ struct CursorTable {
     private static let restNanoseconds: UInt64 = 10_000_000_000
     private static let nanosecondsBetweenSearches: UInt64 = 100_000_000
 
-    /// Takes out the cursors that nobody holds on to any more.
-    mutating func removeIdle(now: UInt64, after idle: UInt64) -> [RouterCursor] {
+    var ids: [Int64] { Array(cursors.keys) }
+
+    /// Takes a cursor out if nobody holds on to it any more.
+    mutating func removeIfIdle(_ id: Int64, now: UInt64, after idle: UInt64) -> RouterCursor? {
+        guard let holding = cursors[id], !holding.cursor.isBusy else { return nil }
         // Not `now - usedAt`: a cursor used after `now` was read must not underflow.
-        let ended = sessions.filter { $0.value.usedAt + Self.sessionNanoseconds < now }
-        let expired = cursors.values.filter { holding in
-            guard !holding.cursor.isBusy else { return false }
-            if let session = holding.owner?.session.flatMap(Self.key) { return ended[session] != nil }
-            return holding.owner?.neverTimesOut != true && holding.cursor.usedAt + idle < now
+        if let session = holding.owner?.session.flatMap(Self.key) {
+            guard let usedAt = sessions[session]?.usedAt, usedAt + Self.sessionNanoseconds < now else { return nil }
+        } else {
+            guard holding.owner?.neverTimesOut != true, holding.cursor.usedAt + idle < now else { return nil }
         }
-        return expired.compactMap { remove($0.cursor.id) }
+        return remove(id)
     }
 
     /// Takes out the cursors of some sessions, or with nil those of all.
