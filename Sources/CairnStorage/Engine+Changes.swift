@@ -10,7 +10,7 @@ extension Engine {
     /// - Parameters:
     ///   - since: What was written at it or before is not shown. ``Version/zero`` shows everything.
     ///   - version: Not below `since`; nil is the latest.
-    ///   - options: Whether blocks are kept in the cache, and whether the disk may be read.
+    ///   - options: Whether blocks are kept in the cache, whether the disk may be read, and when a move pauses.
     /// - Throws: ``StorageError`` with code `versionTooOld` if either version is below the history horizon and not retained,
     ///   `invalidArgument` if the versions are in the wrong order, `corruption`, `io`, `closed`, `wouldNeedDisk`.
     /// - Complexity: O(tables). A walk passes every entry, within the bounds, of the tables that have anything newer than
@@ -32,6 +32,6 @@ extension Engine {
         }
         return ChangeIterator(
             engine: self, view: view, children: children, tombstones: RangeTombstones(tombstones), lower: lower,
-            upper: upper, since: since.rawValue, at: at)
+            upper: upper, since: since.rawValue, at: at, passedAtOnce: options.passedAtOnce)
     }
 }

@@ -141,7 +141,8 @@ public struct IteratorOptions: Hashable, Sendable {
     public var fillsCache = true
 
     /// About so many entries that are not shown, deletions and other versions, are passed before a move pauses. There
-    /// may be millions between two keys. Whoever sets this asks ``EngineIterator/isPaused`` after each move.
+    /// may be millions between two keys. Whoever sets this asks ``EngineIterator/isPaused`` or
+    /// ``ChangeIterator/isPaused`` after each move.
     public var passedAtOnce = Int.max
 
     public init() {}

@@ -50,6 +50,34 @@ import Testing
         try engine.close()
     }
 
+    @Test(arguments: 1...8) func neitherDoThoseOfAWalkOverChanges(seed: Int) throws {
+        let seed = UInt64(seed)
+        let (engine, _) = try EngineLookupTests.mixed(SimulatedFileSystem(seed: seed), seed: seed, .tiny)
+        func changes(passedAtOnce: Int) throws -> (shown: Walk, pauses: Int) {
+            var options = IteratorOptions()
+            options.passedAtOnce = passedAtOnce
+            let iterator = try engine.makeChangeIterator(since: Version(100), at: Version(130), options: options)
+            var (shown, pauses) = (Walk(), 0)
+            try iterator.seekToFirst()
+            while iterator.isValid || iterator.isPaused {
+                guard !iterator.isPaused else {
+                    pauses += 1
+                    try iterator.resume()
+                    continue
+                }
+                shown.keys.append(Array(iterator.key))
+                shown.values.append(iterator.value.map { [1] + $0 } ?? [])
+                try iterator.next()
+            }
+            return (shown, pauses)
+        }
+        let whole = try changes(passedAtOnce: .max)
+        #expect(!whole.shown.keys.isEmpty && whole.pauses == 0)
+        #expect(try changes(passedAtOnce: 1).pauses > 0)
+        for passedAtOnce in [1, 2, 7, 20] { #expect(try changes(passedAtOnce: passedAtOnce).shown == whole.shown) }
+        try engine.close()
+    }
+
     @Test(arguments: [true, false]) func aMoveOverManyDeletionsPausesAgainAndAgain(forward: Bool) throws {
         let engine = try open()
         let keys = (0..<1_000).map { [UInt8($0 >> 8), UInt8($0 & 255)] }

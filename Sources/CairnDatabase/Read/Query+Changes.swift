@@ -61,11 +61,19 @@ extension Query {
         }
         // A version that was promised to a reader may be ahead of all that was written.
         guard since < seen else { return { nil } }
-        let changes = try engine.makeChangeIterator(since: since, lower: lower[...], upper: upper[...], at: seen)
+        var options = IteratorOptions()
+        options.passedAtOnce = ReadLimit.passedAtOnce
+        let changes = try engine.makeChangeIterator(
+            since: since, lower: lower[...], upper: upper[...], at: seen, options: options)
+        let limit = makeView().limit
         var isBegun = false
         return {
             if isBegun { try changes.next() } else { try changes.seekToFirst() }
             isBegun = true
+            while changes.isPaused {
+                try limit?.countPassed()
+                try changes.resume()
+            }
             return changes.isValid ? (changes.key, changes.value) : nil
         }
     }

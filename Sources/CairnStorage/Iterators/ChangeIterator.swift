@@ -28,6 +28,13 @@ public final class ChangeIterator {
     /// Whether it stands on a key.
     public private(set) var isValid = false
 
+    /// Whether the last move is not done, because it has passed as many entries as ``IteratorOptions/passedAtOnce``
+    /// allows. It stands on nothing then; ``resume()`` goes on with the move.
+    public var isPaused: Bool { pause != nil }
+    /// Where a move has paused: whether within the entries of ``savedKey``.
+    private var pause: Bool?
+    private let passedAtOnce: Int
+
     private let engine: Engine
     private let view: ReadView
     private let merged: MergingIterator
@@ -44,8 +51,9 @@ public final class ChangeIterator {
 
     init(
         engine: Engine, view: ReadView, children: [InternalIterator], tombstones: RangeTombstones, lower: [UInt8]?,
-        upper: [UInt8]?, since: UInt64, at: UInt64
+        upper: [UInt8]?, since: UInt64, at: UInt64, passedAtOnce: Int
     ) {
+        self.passedAtOnce = max(1, passedAtOnce)
         self.engine = engine
         self.view = view
         merged = MergingIterator(children)
@@ -128,8 +136,18 @@ public final class ChangeIterator {
         try findChange(passingSaved: true)
     }
 
+    /// Goes on with a move that has paused; see ``isPaused``. It may pause again.
+    ///
+    /// - Throws: as ``seekToFirst()``.
+    public func resume() throws(StorageError) {
+        guard let isPassing = pause else { preconditionFailure("the iterator has not paused") }
+        try begin()
+        try findChange(passingSaved: isPassing)
+    }
+
     private func begin() throws(StorageError) {
         isValid = false
+        pause = nil
         guard !engine.isClosed else { throw StorageError(.closed, "the engine of this iterator was closed") }
     }
 
@@ -137,8 +155,11 @@ public final class ChangeIterator {
     private func findChange(passingSaved: Bool) throws(StorageError) {
         var isPassing = passingSaved
         var steps = 0
+        var left = passedAtOnce
         while merged.isValid {
             if let upper, upper.withBorrowedBytes({ merged.key.compare($0) >= 0 }) { return }
+            guard left > 0 else { return pause = isPassing }
+            left &-= 1
             let isPassed = isPassing && merged.key.isEqual(to: savedKey.view)
             if isPassed || merged.version > at {
                 steps += 1
