@@ -118,6 +118,10 @@ public final class GroupDatabase {
             try trust.note(decoded.batch, of: term)
             noteTerm(term, trust, in: &batch)
             try engine.apply(batch, at: decoded.version, mark: index, late: staging.late, durability: .buffered)
+            if let evaluator {
+                for late in staging.late { evaluator.crowded.note(late.batch, at: late.version) }
+                evaluator.crowded.note(batch, at: decoded.version)
+            }
             appliedTerm = term
             totalsTrust = trust
             if decoded.touchesCatalog { try catalog.apply(decoded.batch, at: decoded.version) }
@@ -394,7 +398,7 @@ public final class GroupDatabase {
         cursors.closeIdle(now: context.monotonicMilliseconds, engine: engine)
     }
 
-    /// What frees the long queries whose cursors were closed, for another thread to do; nil when there are none.
+    /// What frees the queries whose cursors were closed, for another thread to do; nil when there are none.
     package func takeFreeingOfCursors() -> (@Sendable () -> Void)? { cursors.takeFreeing() }
 
     /// How many cursors are open here.

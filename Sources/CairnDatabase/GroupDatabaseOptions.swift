@@ -45,6 +45,10 @@ public struct GroupDatabaseOptions: Sendable {
     public var stepsAtOnce = 20_000
     /// Steps that a write may spend on one document where it stands; see ``DocumentWork``.
     var stepsOfDocumentAtOnce = 150_000
+    /// Entries that nobody sees, of one value of a unique index, from which on it is one of ``CrowdedValues``.
+    var entriesOfCrowdedValue = 512
+    /// Such entries that a transaction passes to know whether somebody has written the value: some milliseconds.
+    var entriesPassedForConflict = 32_768
     /// Bytes of a request's arguments that are read where it stands; a read with more is deferred.
     public var argumentBytesAtOnce = 32 << 10
     /// Steps of a deferred read after which it makes way for others that may take less (``DeferredRead/isLong``).

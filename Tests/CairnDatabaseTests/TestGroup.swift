@@ -32,6 +32,7 @@ final class TestGroup {
         self.directory = directory
         self.options = options
         self.options.documentsReadAtOnce = min(options.documentsReadAtOnce, 3)
+        self.options.entriesOfCrowdedValue = min(options.entriesOfCrowdedValue, 3)
         // Whatever has some statements is cut.
         self.options.changeCostAtOnce = min(options.changeCostAtOnce, 20)
         engine = try Engine.open(

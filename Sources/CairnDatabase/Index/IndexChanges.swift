@@ -18,9 +18,12 @@ extension Evaluator {
     ///   - old: nil for an insertion.
     ///   - new: nil for a deletion.
     ///   - touched: the paths that may differ, when that is known; indexes that have nothing to do with them are left out.
-    /// - Throws: ``QueryError`` 11000 when a unique index has another document under one of the new entries.
+    ///   - statement: its place in the request; nil when it cannot be put aside.
+    /// - Throws: ``QueryError`` 11000 when a unique index has another document under one of the new entries;
+    ///   ``Unprepared`` when another thread has to find that out.
     func indexChanges(
-        _ collection: CollectionState, record: [UInt8], old: Document?, new: Document?, touched: [String]? = nil
+        _ collection: CollectionState, record: [UInt8], old: Document?, new: Document?, touched: [String]? = nil,
+        of statement: Int? = nil
     ) throws -> IndexChanges {
         var changes = IndexChanges()
         changes.written.reserveCapacity(new == nil ? 0 : collection.indexes.count)
@@ -48,7 +51,7 @@ extension Evaluator {
                 }
             }
             guard let new else { continue }
-            for entry in changes.written[first...] where try isTaken(index, entry.key, record: record) {
+            for entry in changes.written[first...] where try isTaken(index, entry.key, record: record, for: statement) {
                 throw index.duplicate(entry.key, of: new, namespace: collection.descriptor.namespace)
             }
         }
@@ -66,18 +69,6 @@ extension Evaluator {
             .conflictingOperationInProgress,
             "the unique index \(index.descriptor.name) was made by other collation rules and is rebuilt once all nodes "
                 + "run the same build: try again then")
-    }
-
-    /// Whether another document has an entry with the same fields.
-    func isTaken(_ index: IndexState, _ entry: [UInt8], record: [UInt8]) throws -> Bool {
-        let fields = index.uniquePart(of: entry, record: record)
-        guard let upper = ByteOrder.successor(ofPrefix: fields) else { return false }
-        let cursor = try view.range(lower: fields, upper: upper[...])
-        while try cursor.next() {
-            // Encoded values end where they say, so what begins with these fields has exactly these fields.
-            if ByteOrder.compare(cursor.key, entry[...]) != 0 { return true }
-        }
-        return false
     }
 
     /// Takes out of the entries from `first` on those that are `before` already, and notes which of these have to go. The keys of both are

@@ -31,13 +31,19 @@ struct ReadView {
     }
 
     /// The keys from `lower` up to, and without, `upper`, in order or in reverse.
-    func range(lower: ArraySlice<UInt8>, upper: ArraySlice<UInt8>, descending: Bool = false) throws -> RangeCursor {
+    ///
+    /// - Parameter passedMax: with more entries of the engine between two keys, the cursor throws
+    ///   ``RangeCursor/PassedTooMany``.
+    func range(
+        lower: ArraySlice<UInt8>, upper: ArraySlice<UInt8>, descending: Bool = false, passedMax: Int? = nil
+    ) throws -> RangeCursor {
         var options = IteratorOptions()
-        options.passedAtOnce = ReadLimit.passedAtOnce
+        options.passedAtOnce = passedMax ?? ReadLimit.passedAtOnce
         if let limit, !limit.mayUseDisk { options.mode = .cacheOnly }
         return RangeCursor(
             iterator: try engine.makeIterator(lower: lower, upper: upper, at: version, options: options),
-            tables: layers?.tables ?? [], lower: lower, upper: upper, descending: descending, limit: limit)
+            tables: layers?.tables ?? [], lower: lower, upper: upper, descending: descending, limit: limit,
+            givesUp: passedMax != nil)
     }
 
     /// How far a walk over the records has come at `key`, in slots that lie behind it. Where they are in another order, it is
@@ -66,6 +72,8 @@ struct ReadView {
 /// Where several have a key, the youngest decides; deletions are passed over. A cursor over a tip must not outlive a
 /// change of it; one over the engine alone stays valid for as long as it is held.
 final class RangeCursor {
+    struct PassedTooMany: Error {}
+
     private let iterator: EngineIterator
     private let tables: [TipTable]
     private var places: [TipTable.Cursor] = []
@@ -74,6 +82,8 @@ final class RangeCursor {
     private let descending: Bool
     /// Is told of what is passed over; those who ask for keys count them.
     private let limit: ReadLimit?
+    /// Whether a pause of the iterator ends the walk.
+    private let givesUp: Bool
     private var isStarted = false
     /// Whether ``iterator`` stands on the current key, so that it has to move on.
     private var iteratorIsCurrent = false
@@ -102,8 +112,9 @@ final class RangeCursor {
 
     init(
         iterator: EngineIterator, tables: [TipTable], lower: ArraySlice<UInt8>, upper: ArraySlice<UInt8>,
-        descending: Bool, limit: ReadLimit?
+        descending: Bool, limit: ReadLimit?, givesUp: Bool
     ) {
+        self.givesUp = givesUp
         self.limit = limit
         self.iterator = iterator
         self.tables = tables
@@ -136,6 +147,7 @@ final class RangeCursor {
 
     private func finishMove() throws -> Bool {
         while iterator.isPaused {
+            if givesUp { throw PassedTooMany() }
             try limit?.countPassed()
             try iterator.resume()
         }

@@ -53,10 +53,21 @@ extension Evaluator {
     private func hasChanged(_ prefix: [UInt8], since version: Version) throws -> Bool {
         if tip.hasWrite(to: prefix, behind: appliedPosition) { return true }
         guard version < engine.lastVersion else { return false }
+        if let value = crowded.use(prefix[...], in: engine), value.since <= version { return value.lastWrite > version }
         let upper = ByteOrder.successor(ofPrefix: prefix)
-        let changes = try engine.makeChangeIterator(since: version, lower: prefix[...], upper: upper?[...])
+        var walk = IteratorOptions()
+        walk.passedAtOnce = options.entriesOfCrowdedValue
+        let changes = try engine.makeChangeIterator(
+            since: version, lower: prefix[...], upper: upper?[...], options: walk)
         try changes.seekToFirst()
-        return changes.isValid
+        if changes.isPaused, !KeySpace.isRecord(prefix) { _ = crowded.add(prefix[...], in: engine) }
+        var passed = walk.passedAtOnce
+        while changes.isPaused, passed < options.entriesPassedForConflict {
+            try changes.resume()
+            passed += walk.passedAtOnce
+        }
+        // Where it would take long to know, the transaction runs again. By then the value is followed.
+        return changes.isValid || changes.isPaused
     }
 
     /// Whether a transaction that commits now comes after all that it has seen, and before none that must not see it.

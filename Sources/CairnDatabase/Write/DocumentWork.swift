@@ -4,7 +4,7 @@ import CairnQuery
 /// What a statement computes from one document and nothing else. Any thread can do it, and the result holds for as
 /// long as the document has the same bytes.
 struct DocumentWork: Sendable {
-    enum Kind: Sendable { case match, change, upsert, validation }
+    enum Kind: Sendable { case match, change, upsert, validation, survey }
 
     struct Done: Sendable {
         let input: Document

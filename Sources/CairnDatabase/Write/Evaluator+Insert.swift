@@ -92,7 +92,7 @@ extension Evaluator {
         if collection.indexes.isEmpty {
             put(key, document.bytes)
         } else {
-            let changes = try indexChanges(collection, record: key, old: nil, new: document)
+            let changes = try indexChanges(collection, record: key, old: nil, new: document, of: index)
             try write(collection, record: key, document: document, changes)
         }
         count(collection, documents: 1, bytes: document.byteCount)

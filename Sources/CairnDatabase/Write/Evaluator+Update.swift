@@ -164,7 +164,7 @@ extension Evaluator {
         } else {
             let changes = try indexChanges(
                 collection, record: record, old: old, new: outcome.document,
-                touched: statement.update.touchedPaths)
+                touched: statement.update.touchedPaths, of: index)
             try willWrite(outcome.document)
             try write(collection, record: record, document: outcome.document, changes)
         }

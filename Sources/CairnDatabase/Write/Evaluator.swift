@@ -42,6 +42,8 @@ final class Evaluator {
     private var collectionOfTransaction: CollectionState?
     /// What brings searches in applied state up to date.
     var recent = RecentRecords()
+    /// What spares the checks of unique indexes long walks.
+    var crowded = CrowdedValues()
     /// How much there is of each collection that was written to.
     private(set) var totals: TotalsLedger
     var changes: ChangeQueue

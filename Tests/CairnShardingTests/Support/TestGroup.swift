@@ -1,4 +1,3 @@
-import CairnDatabase
 import CairnFiles
 import CairnRaft
 import CairnReplica
@@ -6,6 +5,8 @@ import CairnReplication
 import CairnSharding
 import CairnSimulator
 import CairnStorage
+
+@testable import CairnDatabase
 
 /// A group with one replica whose log commits whatever it is given, at the next flush.
 final class TestGroup: GroupConsensus {
@@ -42,6 +43,7 @@ final class TestGroup: GroupConsensus {
         var databaseOptions = GroupDatabaseOptions()
         // So few that most reads of several documents are deferred.
         databaseOptions.documentsReadAtOnce = 2
+        databaseOptions.entriesOfCrowdedValue = 2
         if cutsEarly {
             databaseOptions.documentsChangedAtOnce = 20
             databaseOptions.changeCostAtOnce = 40

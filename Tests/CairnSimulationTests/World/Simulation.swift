@@ -1,4 +1,3 @@
-import CairnDatabase
 import CairnDefects
 import CairnRaft
 import CairnReplica
@@ -6,6 +5,8 @@ import CairnReplication
 import CairnSharding
 import CairnStorage
 import CairnTestSupport
+
+@testable import CairnDatabase
 
 /// A cluster of whole nodes on simulated disks, clocks and wires, with its clients, in one thread: what happens is determined by a
 /// seed and repeats exactly.
@@ -97,6 +98,7 @@ final class Simulation {
         routerOptions.scansReadOneVersion = !plan.wallJumps
         if plan.spreads { routerOptions.spreadAtBytes = .max }
         databaseOptions.documentsReadAtOnce = 8
+        databaseOptions.entriesOfCrowdedValue = 2
         if sendsLargeRequests { databaseOptions.changeCostAtOnce = 60 }
         routerOptions.transactionNanoseconds = 600_000_000
         databaseOptions.routerSilenceMillisecondsMax = 600
