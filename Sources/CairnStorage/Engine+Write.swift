@@ -20,9 +20,18 @@ extension Engine {
         _ batch: WriteBatch, at version: Version, mark: UInt64, late: [(batch: WriteBatch, version: Version)] = [],
         durability: Durability = .buffered
     ) throws(StorageError) {
+        try apply(batch, sorted: nil, at: version, mark: mark, late: late, durability: durability)
+    }
+
+    /// - Parameter sorted: the batch, but for some keys that were added since. It becomes the memtable, and the present
+    ///   one is flushed.
+    package func apply(
+        _ batch: WriteBatch, sorted: SortedBatch?, at version: Version, mark: UInt64,
+        late: [(batch: WriteBatch, version: Version)] = [], durability: Durability = .buffered
+    ) throws(StorageError) {
         try checkWritable()
         let sequence = try locked { writer throws(StorageError) in
-            try apply(batch, version, mark, late, &writer)
+            try apply(batch, sorted, version, mark, late, &writer)
             return writer.log.sequence
         }
         memory.relieve()
@@ -48,7 +57,7 @@ extension Engine {
         try holdBack(batch.byteCount)
         let (version, sequence) = try locked { writer throws(StorageError) in
             let version = Version(writer.version + 1)
-            try apply(batch, version, writer.mark + 1, [], &writer)
+            try apply(batch, nil, version, writer.mark + 1, [], &writer)
             return (version, writer.log.sequence)
         }
         memory.relieve()
@@ -58,8 +67,8 @@ extension Engine {
     }
 
     private func apply(
-        _ batch: WriteBatch, _ version: Version, _ mark: UInt64, _ late: [(batch: WriteBatch, version: Version)],
-        _ writer: inout WriterState
+        _ batch: WriteBatch, _ sorted: SortedBatch?, _ version: Version, _ mark: UInt64,
+        _ late: [(batch: WriteBatch, version: Version)], _ writer: inout WriterState
     ) throws(StorageError) {
         guard version.rawValue >= writer.version, version > .zero, mark >= writer.mark else {
             throw StorageError(
@@ -73,16 +82,26 @@ extension Engine {
         guard late.allSatisfy({ $0.version > .zero && $0.version < version && $0.batch.rangeDeletions == 0 }) else {
             throw StorageError(.invalidArgument, "late writes are below their batch's version, and delete no range")
         }
+        if let sorted {
+            sorted.complete(with: batch, at: version)
+            // First, so that the batch's record is in a segment that stays until its own memtable is flushed.
+            freeze(&writer)
+            scheduleFlush()
+        }
         if options.wal == .enabled {
             for (batch, version) in late { try append(batch, version, writer.mark, &writer) }
             try append(batch, version, mark, &writer)
+        }
+        if let sorted {
+            writer.active = sorted.memtable
+            view.withLock { $0 = ReadView(active: sorted.memtable, frozen: $0.frozen, tables: $0.tables) }
         }
         for (batch, version) in late {
             Self.endWatches(changedBy: batch, &writer)
             Self.insert(batch, version.rawValue, into: writer.active)
             writer.userBytes += UInt64(batch.byteCount)
         }
-        Self.insert(batch, version.rawValue, into: writer.active)
+        if sorted == nil { Self.insert(batch, version.rawValue, into: writer.active) }
         writer.mark = mark
         writer.version = version.rawValue
         writer.userBytes += UInt64(batch.byteCount)
@@ -155,6 +174,7 @@ extension Engine {
     /// as new, so it is turned into a deletion here.
     static func insert(_ batch: WriteBatch, _ version: UInt64, into memtable: any Memtable) {
         guard batch.rangeDeletions > 0 else {
+            if batch.isMostlyLongValues { return memtable.insert(sharing: batch, version: version) }
             batch.forEachBorrowed { _, kind, key, value in memtable.insert(kind, key, value, version: version) }
             return
         }

@@ -16,6 +16,9 @@ public struct WriteBatch: Sendable, Hashable {
     /// The longest value, in bytes.
     public static let valueBytesMax = 1 << 28
 
+    /// A value of this length takes about a millisecond to copy into new pages.
+    package static let longValueBytes = 1 << 20
+
     @usableFromInline static let formatVersion: UInt8 = 1
     @usableFromInline static let headerBytes = 5
 
@@ -61,6 +64,14 @@ public struct WriteBatch: Sendable, Hashable {
     public static func == (left: WriteBatch, right: WriteBatch) -> Bool { left.encodedSlice == right.encodedSlice }
 
     public func hash(into hasher: inout Hasher) { hasher.combine(encodedSlice) }
+
+    /// Whether a memtable had better keep the batch's bytes than copy them.
+    var isMostlyLongValues: Bool {
+        guard byteCount > Self.longValueBytes else { return false }
+        var long = 0
+        forEachBorrowed { _, _, _, value in if value.count >= Self.longValueBytes { long += value.count } }
+        return long >= byteCount / 2
+    }
 
     /// Makes room for `count` more bytes of operations.
     public mutating func reserveCapacity(_ count: Int) {
@@ -166,7 +177,9 @@ public struct WriteBatch: Sendable, Hashable {
     @inline(__always)
     private mutating func own() {
         guard let decoded else { return }
-        bytes = Array(decoded)
+        // With room for a few keys, or a long batch would be copied once more for them.
+        bytes.reserveCapacity(decoded.count + 256)
+        bytes.append(contentsOf: decoded)
         self.decoded = nil
     }
 

@@ -173,7 +173,9 @@ struct EngineSoak {
         var next = model
         next.apply(batch, version: version, mark: mark)
         do throws(StorageError) {
-            try engine.apply(batch, at: Version(version), mark: mark, durability: isSynced ? .synced : .buffered)
+            let sorted = mark % 29 == 0 ? SortedBatch(batch, at: Version(version)) : nil
+            try engine.apply(
+                batch, sorted: sorted, at: Version(version), mark: mark, durability: isSynced ? .synced : .buffered)
         } catch {
             try allow(error)
             if !disk.isPowerOff {

@@ -37,6 +37,20 @@ public enum Snappy {
         }
     }
 
+    /// How many bytes the compressed form of `input` has.
+    package static func compressedCount(of input: ArraySlice<UInt8>) -> Int {
+        var output: [UInt8] = []
+        // Safety: the span of a live slice, read only.
+        unsafe compress(input.span.bytes, appendingTo: &output)
+        return output.count
+    }
+
+    /// About what share of some megabytes is left when they are compressed, by eight samples.
+    package static func estimatedShare(of input: ArraySlice<UInt8>) -> Double {
+        let samples = (0..<8).map { input.dropFirst(input.count / 8 * $0).prefix(16 << 10) }
+        return Double(samples.map(compressedCount).reduce(0, +)) / Double(max(1, samples.map(\.count).reduce(0, +)))
+    }
+
     /// The number of bytes that `input` says it will decompress to. Not to be trusted before it is compared to a limit.
     public static func declaredCount(of input: RawSpan) throws(SnappyError) -> Int {
         var count = 0

@@ -1,6 +1,6 @@
 import Synchronization
 
-/// Copies of a memtable's long values, one of each for all who read it at the time.
+/// A memtable's long values as readers get them: one copy of each for all who read it at the time, or no copy at all.
 ///
 /// To copy 16 MB takes milliseconds, and many clients may ask for the same document at once: with a copy each, they
 /// would take a node's memory.
@@ -16,9 +16,17 @@ final class LentValues: Sendable {
     }
 
     private let copies = Mutex(Copies())
+    /// Those that the memtable shares with their batches, by their addresses. Its entries point into them.
+    private let shared = Mutex<[UInt: ArraySlice<UInt8>]>([:])
+
+    func keep(_ value: ArraySlice<UInt8>) {
+        let address = value.withBorrowedBytes { unsafe UInt(bitPattern: $0.base) }
+        shared.withLock { $0[address] = value }
+    }
 
     func copy(of value: BorrowedBytes) -> ArraySlice<UInt8> {
         let address = unsafe UInt(bitPattern: value.base)
+        if let original = shared.withLock({ $0[address] }) { return original }
         if let copy = copies.withLock({ $0.byAddress[address] }) { return copy }
         // Nobody waits for the lock meanwhile. Of two who copy the same, the second throws its own away.
         let made = value.copied()[...]

@@ -3,6 +3,9 @@ protocol Memtable: AnyObject, Sendable {
     /// Adds an entry; the same key and version again replaces its value. Traps once frozen.
     func insert(_ kind: EntryKind, _ key: BorrowedBytes, _ value: BorrowedBytes, version: UInt64)
 
+    /// Adds a batch without range deletions, and keeps its bytes instead of copying its long values.
+    func insert(sharing batch: WriteBatch, version: UInt64)
+
     /// Adds a range deletion.
     func insert(_ tombstone: RangeTombstone)
 

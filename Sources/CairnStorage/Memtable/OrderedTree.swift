@@ -8,10 +8,12 @@ import CPrefetch
     import Darwin
 #endif
 
-/// One key's value at one version, in an arena: a header of 17 bytes, the key, the value.
+/// One key's value at one version, in an arena: a header of 17 bytes, the key, and the value or its address.
 @safe
 struct TreeEntry {
     static let headerBytes = 17
+    /// In a value's length: the value lies outside the arena.
+    static let isOutside = 1 << 31
 
     let address: UnsafeMutableRawPointer
 
@@ -19,7 +21,6 @@ struct TreeEntry {
     init(_ address: UnsafeMutableRawPointer) { unsafe self.address = address }
 
     var keyCount: Int { @inline(__always) get { Int(unsafe address.load(as: UInt32.self)) } }
-    var valueCount: Int { @inline(__always) get { Int(unsafe address.load(fromByteOffset: 4, as: UInt32.self)) } }
     var version: UInt64 { @inline(__always) get { unsafe address.load(fromByteOffset: 8, as: UInt64.self) } }
     var kind: EntryKind {
         @inline(__always) get { EntryKind(rawValue: unsafe address.load(fromByteOffset: 16, as: UInt8.self))! }
@@ -31,7 +32,11 @@ struct TreeEntry {
     }
     var value: BorrowedBytes {
         @inline(__always) get {
-            unsafe BorrowedBytes(base: UnsafeRawPointer(address + Self.headerBytes + keyCount), count: valueCount)
+            let count = Int(unsafe address.load(fromByteOffset: 4, as: UInt32.self))
+            let place = unsafe UnsafeRawPointer(address + Self.headerBytes + keyCount)
+            if count < Self.isOutside { return unsafe BorrowedBytes(base: place, count: count) }
+            return unsafe BorrowedBytes(
+                base: place.loadUnaligned(as: UnsafeRawPointer.self), count: count &- Self.isOutside)
         }
     }
 
@@ -78,7 +83,18 @@ struct OrderedTree: ~Copyable {
     /// Adds an entry, or gives a new value to the one of the same key and version.
     @inline(__always)
     mutating func insert(_ kind: EntryKind, _ key: BorrowedBytes, _ value: BorrowedBytes, version: UInt64) {
-        let entry = makeEntry(kind, key, value, version)
+        insert(makeEntry(kind, key, value, version), key, version)
+    }
+
+    /// The same for a value that stays where it is. The caller keeps it there for as long as the tree lives.
+    mutating func insert(_ key: BorrowedBytes, pointingTo value: BorrowedBytes, version: UInt64) {
+        let entry = unsafe withUnsafeBytes(of: value.base) { makeEntry(.put, key, unsafe BorrowedBytes($0), version) }
+        unsafe entry.address.storeBytes(of: UInt32(value.count + TreeEntry.isOutside), toByteOffset: 4, as: UInt32.self)
+        insert(entry, key, version)
+    }
+
+    @inline(__always)
+    private mutating func insert(_ entry: TreeEntry, _ key: BorrowedBytes, _ version: UInt64) {
         if root == nil {
             root = TreeNode.make(level: 0, in: &arena)
         }

@@ -14,6 +14,8 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
     private var tree: OrderedTree
     private var ranges: [RangeTombstone] = []
     private var rangeBytes = 0
+    /// Of the batches whose long values it shares.
+    private var sharedBytes = 0
     private var fragments: RangeTombstones?
     private let hasRanges = Atomic<Bool>(false)
     private let lentValues = LentValues()
@@ -35,6 +37,22 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
             precondition(!isFrozen.load(ordering: .relaxed), "insert into a frozen memtable")
             tree.insert(kind, key, value, version: version)
             changes.store(tree.changes, ordering: .releasing)
+        }
+    }
+
+    func insert(sharing batch: WriteBatch, version: UInt64) {
+        batch.forEach { operation in
+            if case .put(_, let value) = operation, value.count >= WriteBatch.longValueBytes { lentValues.keep(value) }
+        }
+        lock.withLock { _ in sharedBytes += batch.byteCount }
+        batch.forEachBorrowed { _, kind, key, value in
+            guard value.count >= WriteBatch.longValueBytes else { return insert(kind, key, value, version: version) }
+            lock.withLock { _ in
+                precondition(!isFrozen.load(ordering: .relaxed), "insert into a frozen memtable")
+                // Safety: `lentValues` holds the batch's array, which neither moves nor changes while it is shared.
+                tree.insert(key, pointingTo: value, version: version)
+                changes.store(tree.changes, ordering: .releasing)
+            }
         }
     }
 
@@ -100,8 +118,8 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
 
     func freeze() { lock.withLock { _ in isFrozen.store(true, ordering: .releasing) } }
 
-    var byteCount: Int { guarded { tree.arena.usedBytes + rangeBytes } }
-    var reservedBytes: Int { guarded { tree.arena.reservedBytes } }
+    var byteCount: Int { guarded { tree.arena.usedBytes + rangeBytes + sharedBytes } }
+    var reservedBytes: Int { guarded { tree.arena.reservedBytes + sharedBytes } }
     var entryCount: Int { guarded { tree.count } }
 
     func checkInvariants() { guarded { tree.checkInvariants() } }

@@ -140,6 +140,11 @@ struct TableBuilder {
     }
 
     private mutating func writeBlock() throws(FileError) -> BlockHandle {
+        var codec = codec
+        if block.bytes.count >= WriteBatch.longValueBytes, codec.compression != options.compression {
+            // All versions of a key are in one table, so those of a long value make an upper level gigabytes long.
+            if Snappy.estimatedShare(of: block.bytes[...]) <= 0.5 { codec.compression = options.compression }
+        }
         guard block.bytes.count >= Self.writeBytes, codec.compression == .none, sealer == nil else {
             return try write(block.bytes, codec)
         }

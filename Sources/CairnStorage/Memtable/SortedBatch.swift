@@ -1,0 +1,24 @@
+/// A batch of very many operations as a memtable of its own. Any thread can make it, and an engine takes it in at once.
+///
+/// - Important: it serves one engine, once: that goes on to write into it.
+package struct SortedBatch: Sendable {
+    let memtable = TreeMemtable()
+    private let version: Version
+    private let count: Int
+
+    package init(_ batch: WriteBatch, at version: Version) {
+        (self.version, count) = (version, batch.count)
+        Engine.insert(batch, version.rawValue, into: memtable)
+    }
+
+    /// Takes in the puts and deletions that were added to its batch.
+    func complete(with batch: WriteBatch, at version: Version) {
+        precondition(version == self.version && batch.count >= count, "another batch was sorted")
+        guard batch.count > count else { return }
+        batch.forEachBorrowed { position, kind, key, value in
+            guard position >= count else { return }
+            precondition(kind != .deleteRange, "a range deletion was added to a sorted batch")
+            memtable.insert(kind, key, value, version: version.rawValue)
+        }
+    }
+}

@@ -1,0 +1,52 @@
+/// A ``WriteBatch`` in the making that leaves long values and whole batches where they are, so that another thread can
+/// do the copying.
+package struct PiecedBatch: Sendable {
+    /// The operations since the last piece.
+    package var tail = WriteBatch()
+    /// The bytes of those before.
+    private var pieces: [ArraySlice<UInt8>] = []
+    private var countInPieces = 0
+    private var bytesInPieces = 0
+
+    package init() {}
+
+    /// Whether ``tail`` is all of it.
+    package var isWhole: Bool { countInPieces == 0 }
+    package var isEmpty: Bool { count == 0 }
+    package var count: Int { countInPieces &+ tail.count }
+    package var byteCount: Int { bytesInPieces &+ tail.byteCount }
+
+    package mutating func put(_ key: [UInt8], sharing value: ArraySlice<UInt8>) {
+        precondition(value.count <= WriteBatch.valueBytesMax, "a value of \(value.count) bytes is too long")
+        tail.begin(.put, key.count)
+        tail.bytes.append(contentsOf: key)
+        tail.appendVarint(value.count)
+        add(exchange(&tail, with: WriteBatch()))
+        pieces.append(value)
+        bytesInPieces += value.count
+    }
+
+    package mutating func append(sharing batch: WriteBatch) {
+        add(exchange(&tail, with: WriteBatch()))
+        add(batch)
+    }
+
+    private mutating func add(_ batch: WriteBatch) {
+        pieces.append(batch.encodedSlice.dropFirst(WriteBatch.headerBytes))
+        countInPieces += batch.count
+        bytesInPieces += batch.byteCount - WriteBatch.headerBytes
+    }
+
+    /// Appends the batch's encoding to `bytes`, and returns the batch, which shares them.
+    package func join(behind bytes: inout [UInt8]) -> WriteBatch {
+        let start = bytes.count
+        bytes.reserveCapacity(start + byteCount)
+        bytes.append(WriteBatch.formatVersion)
+        for byte in 0..<4 { bytes.append(UInt8(truncatingIfNeeded: count >> (8 * byte))) }
+        for piece in pieces { bytes.append(contentsOf: piece) }
+        bytes.append(contentsOf: tail.encodedSlice.dropFirst(WriteBatch.headerBytes))
+        do { return try WriteBatch(decoding: bytes[start...]) } catch {
+            preconditionFailure("the pieces of a batch do not make one: \(error)")
+        }
+    }
+}

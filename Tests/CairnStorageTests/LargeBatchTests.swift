@@ -1,0 +1,81 @@
+import CairnSimulator
+import CairnTestSupport
+import Testing
+
+@testable import CairnStorage
+
+/// Batches that are not copied where they are made or applied. `EngineSoak` has sorted ones among its faults.
+@Suite struct LargeBatchTests {
+    private let engine: Engine
+    private let long = [UInt8](repeating: 7, count: WriteBatch.longValueBytes)
+
+    init() throws {
+        engine = try Engine.open(
+            directory: "/t", fileSystem: SimulatedFileSystem(seed: 1), options: EngineOptions(),
+            background: ManualBackgroundExecutor())
+    }
+
+    private func address(_ bytes: ArraySlice<UInt8>?) -> UInt? {
+        bytes?.withBorrowedBytes { UInt(bitPattern: $0.base) }
+    }
+
+    @Test(arguments: 1...20 as ClosedRange<UInt64>) func piecesJoinToTheBatchOfTheSameOperations(seed: UInt64) {
+        var random = SeededGenerator(seed: seed)
+        var (pieced, whole) = (PiecedBatch(), WriteBatch())
+        for key in 0..<UInt8(random.next() % 12) {
+            let value = [UInt8](repeating: key, count: Int(random.next() % 300))
+            var one = WriteBatch()
+            one.put([key], value)
+            switch random.next() % 3 {
+            case 0: pieced.put([key], sharing: value[...])
+            case 1: pieced.append(sharing: one)
+            default:
+                one.deleteRange(from: [key], to: [key, 1])
+                pieced.tail.append(contentsOf: one)
+            }
+            whole.append(contentsOf: one)
+        }
+        var bytes: [UInt8] = [9, 9]
+        let joined = pieced.join(behind: &bytes)
+        #expect(joined == whole && joined.rangeDeletions == whole.rangeDeletions && bytes == [9, 9] + whole.encoded)
+        #expect(pieced.count == whole.count && pieced.byteCount == whole.byteCount)
+    }
+
+    @Test func F02_aLongValueIsReadFromItsBatchAndCounts() throws {
+        var batch = WriteBatch()
+        batch.put([2], [5])
+        batch.put([1], long)
+        try engine.write(batch)
+        #expect(try address(engine.get([1])) == address(batch.encodedSlice.suffix(long.count)))
+        #expect(engine.statistics.memtableBytes > long.count)
+        // Its owner may go on with it.
+        batch.put([1], long + [8])
+        try engine.write(batch)
+        batch = WriteBatch()
+        for _ in 0..<2 {
+            #expect(try engine.get([1], at: Version(1)).map(Array.init) == long)
+            #expect(try engine.get([1])?.suffix(2) == [7, 8] && engine.get([2]) == [5])
+            try engine.flush()
+        }
+    }
+
+    @Test func F10_aLongValueIsCompressedInLevel0Too() throws {
+        var batch = WriteBatch()
+        batch.put([1], long)
+        try engine.write(batch)
+        try engine.flush()
+        #expect(engine.statistics.flushedBytes < long.count / 10)
+    }
+
+    @Test func aSortedBatchComesWithTheKeysThatWereAddedToIt() throws {
+        var (before, batch) = (WriteBatch(), WriteBatch())
+        for key in 1...3 as ClosedRange<UInt8> { before.put([key], [0]) }
+        try engine.write(before)
+        batch.put([1], [1])
+        let sorted = SortedBatch(batch, at: Version(2))
+        batch.delete([2])
+        try engine.apply(batch, sorted: sorted, at: Version(2), mark: 2)
+        #expect(try [1, 2, 3].map { try engine.get([$0]) } == [[1], nil, [0]])
+        #expect(try engine.get([1], at: Version(1)) == [0])
+    }
+}
