@@ -107,6 +107,9 @@ extension RaftCore {
     /// Says that the state machine has applied everything up to `index`.
     public mutating func applied(to index: LogIndex) { log.applied(to: index) }
 
+    /// While this is so, committed entries stay in the log and no ``Ready`` has any. All else goes on.
+    public mutating func setApplyingPaused(_ isPaused: Bool) { log.isPaused = isPaused }
+
     public var commitIndex: LogIndex { log.committed }
     public var appliedIndex: LogIndex { log.applied }
     public var lastIndex: LogIndex { log.last.index }

@@ -24,6 +24,23 @@ import Testing
         try cluster.expectLevel()
     }
 
+    @Test func F02_entriesStayInTheLogWhileATabletGetsReadyAndItsLeaderStays() throws {
+        let cluster = try SimulatedCluster(seed: 1, groups: 1)
+        let group = cluster.groups[0]
+        try #require(try cluster.run { cluster.hasAllLeaders })
+        let leader = try #require(cluster.leader(of: group))
+        let (host, tablet) = (try #require(leader.host), try #require(leader.tablets[group] as? TestTablet))
+        tablet.unready = LogIndex(10)
+        try cluster.load(milliseconds: 2_000)
+        #expect(tablet.appliedIndex == LogIndex(9) && host.replicas[0].unapplied.count < 20)
+        #expect(cluster.leader(of: group) === leader && host.space.state == .ample)
+        tablet.unready = nil
+        host.resumeApplying(in: group)
+        host.flush()
+        #expect(tablet.appliedIndex > LogIndex(1_000))
+        try cluster.expectLevel()
+    }
+
     /// One group whose log is whole and has some hundred entries of a kilobyte that the node `behind` lacks.
     private func cluster(
         withLearner: Bool, _ configure: @escaping (inout GroupHostOptions) -> Void

@@ -14,6 +14,8 @@ struct RaftLog {
     private(set) var handedOut: LogIndex
     /// Nothing is handed out, because there is no state to apply it to.
     private(set) var withholds = false
+    /// Nothing is handed out, because the host is not done with what it has.
+    var isPaused = false
     /// The last entry that the host said is applied.
     private(set) var applied: LogIndex
 
@@ -119,7 +121,7 @@ struct RaftLog {
         if index > committed { committed = index }
     }
 
-    var hasCommittedToHandOut: Bool { committed > handedOut && !withholds }
+    var hasCommittedToHandOut: Bool { committed > handedOut && !withholds && !isPaused }
 
     /// The committed entries that were not handed out yet, up to `maxBytes`.
     mutating func takeCommitted(maxBytes: Int) throws(RaftLogError) -> [Entry] {

@@ -52,15 +52,12 @@ extension GroupHost {
 
     /// Gives committed entries to the state machine. False when the replica has failed over it.
     ///
-    /// Without room for them they wait, and those that come after them too: a few, because nothing is appended meanwhile.
+    /// Those that it has no room for, or is not ready for, wait.
     private func apply(_ entries: [Entry], to replica: Replica) -> Bool {
-        guard replica.unapplied.isEmpty else {
-            replica.unapplied += entries
-            return true
-        }
+        let ready = replica.stateMachine.prepare(entries)
         var failure: ReplicationError?
         do {
-            try replica.stateMachine.apply(entries[...])
+            if ready > 0 { try replica.stateMachine.apply(entries[..<ready]) }
         } catch {
             failure =
                 error as? ReplicationError
@@ -77,9 +74,9 @@ extension GroupHost {
         let applied = replica.stateMachine.appliedIndex
         let left = entries[entries.count - 1].index - applied
         precondition(
-            failure == nil ? left == 0 : left > 0 && left <= entries.count,
+            failure == nil ? left == entries.count - ready : left > 0 && left <= entries.count,
             "\(replica.group) applied \(applied) of \(entries[0].index) to \(entries[entries.count - 1].index)")
-        replica.unapplied = Array(entries.suffix(left))
+        if left > 0 { (replica.unapplied, replica.lacksRoom) = (Array(entries.suffix(left)), failure != nil) }
         statistics.entriesApplied += UInt64(entries.count - left)
         if left < entries.count { replica.core.applied(to: applied) }
         replica.log.applied(through: applied)
@@ -90,7 +87,12 @@ extension GroupHost {
         return true
     }
 
-    /// Tries again to apply what there was no room for.
+    /// Goes on with the entries that the group's state machine was not ready for.
+    public func resumeApplying(in group: GroupID) {
+        if failure == nil, let replica = index[group], replica.failure == nil { retryApplying(to: replica) }
+    }
+
+    /// Tries again to apply what has had to wait.
     func retryApplying(to replica: Replica) {
         guard !replica.unapplied.isEmpty, now >= replica.nextApplyAttempt else { return }
         let entries = replica.unapplied

@@ -31,8 +31,10 @@ final class Replica {
     /// Whether anyone else takes part: alone, there is nobody to hand over to.
     var hasPeers: Bool
 
-    /// Committed entries that the state machine found no room for, with what is handed out meanwhile.
-    var unapplied: [Entry] = []
+    /// Committed entries that the state machine found no room for, or is not ready for. No more come meanwhile.
+    var unapplied: [Entry] = [] { didSet { core.setApplyingPaused(!unapplied.isEmpty) } }
+    /// Whether it is room that those wait for.
+    var lacksRoom = false
     var nextApplyAttempt: UInt64 = 0
     /// As the core said when it was last asked.
     var isQuorumShortOfSpace = false

@@ -38,6 +38,12 @@ public protocol ReplicatedStateMachine: AnyObject {
     /// The damaged tablet is to be replaced: makes sure that a restart does not take it for a sound one.
     func noteDamage() throws
 
+    /// How many of the next committed entries can be applied without holding the loop.
+    ///
+    /// If not all, it gets ready for the next one elsewhere and then calls ``GroupHost/resumeApplying(in:)``. It may be
+    /// asked again before that.
+    func prepare(_ entries: [Entry]) -> Int
+
     /// Applies entries that follow ``appliedIndex`` without a gap, atomically with their index and term.
     ///
     /// Entries of kind `empty` carry nothing and those of kind `configuration` only what ``appliedConfiguration``
@@ -76,6 +82,8 @@ public protocol ReplicatedStateMachine: AnyObject {
 }
 
 extension ReplicatedStateMachine {
+    public func prepare(_ entries: [Entry]) -> Int { entries.count }
+
     /// A tablet that flushes by itself soon enough needs no reminder.
     public func advanceDurability() {}
     public var unflushedBytes: Int { 0 }

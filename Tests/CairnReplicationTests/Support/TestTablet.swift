@@ -55,6 +55,8 @@ final class TestTablet: SimulatedTablet {
     var durabilityRequests = 0
     /// Every entry finds no room, which is how applying can be slow.
     var refusesEntries = false
+    /// The entry that it is not ready for.
+    var unready: LogIndex?
     /// Bytes of one file of a checkpoint.
     var partBytes = 1000
 
@@ -66,6 +68,8 @@ final class TestTablet: SimulatedTablet {
             load(try fileSystem.contents(of: directory + "/image"))
         }
     }
+
+    func prepare(_ entries: [Entry]) -> Int { entries.firstIndex { $0.index == unready } ?? entries.count }
 
     func apply(_ entries: ArraySlice<Entry>) throws {
         if refusesEntries { throw ReplicationError(.outOfSpace, "no room, says the test") }
