@@ -181,6 +181,7 @@ public final class Router {
         }
         guard specification.timeLimit == .usual else { return .max }
         return now + options.commandNanoseconds + UInt64(command.statementCount) * options.statementNanoseconds
+            + UInt64(command.byteCount) * options.byteNanoseconds
     }
 
     private static func admit(_ command: ClientCommand, _ specification: CommandSpecification) throws(QueryError) {

@@ -8,6 +8,8 @@ public struct RouterOptions: Sendable {
     public var commandNanoseconds: UInt64 = 15_000_000_000
     /// How much longer it may take for each statement of a write: a disk may be slow, and a batch may have 100,000.
     public var statementNanoseconds: UInt64 = 1_000_000
+    /// And for each of its bytes: a group writes large documents one at a time, whoever has sent them.
+    public var byteNanoseconds: UInt64 = 2_000
     /// The first pause before a group without a leader is asked again; it doubles from there.
     public var retryPauseNanoseconds: UInt64 = 10_000_000
     /// The longest such pause.

@@ -95,6 +95,8 @@ public struct ClientCommand: Sendable {
         return sequences.first { $0.name == field }?.documents.count ?? body[field]?.asArray?.count ?? 0
     }
 
+    var byteCount: Int { sequences.reduce(body.byteCount) { $1.documents.reduce($0) { $0 + $1.byteCount } } }
+
     /// - Throws: code 72 when a driver has numbered a statement about many documents.
     func refuseNumber(for what: String) throws(QueryError) {
         guard body["txnNumber"] != nil, !isInTransaction else { return }

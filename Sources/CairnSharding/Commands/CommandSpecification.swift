@@ -18,7 +18,7 @@ package struct CommandSpecification: Sendable {
     }
 
     package enum TimeLimit: Sendable {
-        /// ``RouterOptions/commandNanoseconds``, and ``RouterOptions/statementNanoseconds`` for each statement.
+        /// ``RouterOptions/commandNanoseconds``, and more for each statement and byte.
         case usual
         /// Goes on while there is something to read and somebody who waits for it. A group that does not answer is
         /// given up after the usual time all the same.

@@ -226,7 +226,8 @@ extension Router {
         of descriptor: CollectionDescriptor, _ completion: @escaping (SingleOutcome) -> Void
     ) {
         let stamp = command.session ?? command.routersStamp ?? caller.takeSession()
-        let context = command.deadline.map { CommandContext(deadline: $0) } ?? ownStep
+        let context = CommandContext(
+            deadline: command.deadline ?? ownStep.deadline + UInt64(statement.byteCount) * options.byteNanoseconds)
         var question = Question(
             operation, to: Targeting.owner(of: id, in: descriptor), of: descriptor, documents: [statement])
         question.request.session = stamp
