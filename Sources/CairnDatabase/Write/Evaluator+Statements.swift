@@ -210,6 +210,9 @@ extension Evaluator {
         } catch let need as Unprepared where hasWritten && need.work == nil {
             // It begins anew with this statement, and nothing written, once what the former ones wrote is applied.
             run.pause(at: need.statement, nil)
+        } catch let need as Unprepared where need.work == nil && prepared?.run?.waitsForCommit == false {
+            // Its documents are looked for in applied state, which may still lack what the last share wrote.
+            run.rest(before: index, waitsForCommit: true)
         } catch  where isToBePutAside || ReadLimit.isReached(error) || error is Unprepared || error is Locked {
             // This statement has written nothing. Those before it are done, and applied before this one is prepared.
             guard hasWritten || index > (prepared?.run?.next ?? 0) else {
