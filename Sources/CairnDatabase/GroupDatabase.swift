@@ -96,35 +96,45 @@ public final class GroupDatabase {
     /// - Throws: ``DatabaseError``. The entry is not applied then, not even in part, and the replica must not go on to the
     ///   next one; after `outOfSpace` the same entry may be tried again.
     public func apply(index: UInt64, term: UInt64, payload: ArraySlice<UInt8>) throws(DatabaseError) {
+        try apply(index: index, term: term, payload: payload, unpacked: nil)
+    }
+
+    /// - Parameter unpacked: what came of ``unpacking(of:term:)`` for that payload.
+    package func apply(
+        index: UInt64, term: UInt64, payload: ArraySlice<UInt8>, unpacked: UnpackedEntry?
+    ) throws(DatabaseError) {
         guard index > engine.mark else { return }
-        // A leader has what it wrote itself.
-        let own = ProposalPayload.version(of: payload).flatMap { evaluator?.written(at: $0) }
-        let decoded = if let own { own } else { try ProposalPayload(decoding: payload) }
+        let known = unpacked?.payload ?? ownProposal(payload, term: term)
+        let decoded = if let known { known } else { try ProposalPayload(decoding: payload) }
         guard decoded.version > engine.lastVersion else {
             throw DatabaseError(
                 .corruption, "entry \(index) has version \(decoded.version), \(engine.lastVersion) is applied already")
         }
+        guard decoded.batch.byteCount <= ProposalPayload.batchBytesMax || engine.options.wal == .disabled else {
+            throw DatabaseError(.malformed, "entry \(index) is too large for a WAL: turn storage.tablet-wal off")
+        }
         var batch = decoded.batch
+        let noted = unpacked?.noted ?? batch
         var trust = totalsTrust
         var staging = StagedTransactions.Changes()
         do {
             if decoded.touchesCatalog {
-                try requireKnownLevel(in: decoded.batch)
-                staging = try staged.changes(by: decoded.batch, in: engine)
+                try requireKnownLevel(in: noted)
+                staging = try staged.changes(by: noted, in: engine)
                 if options.defects.contains(.finishAtOwnVersion) {
                     for late in exchange(&staging.late, with: []) { batch.append(contentsOf: late.batch) }
                 }
             }
-            try trust.note(decoded.batch, of: term)
+            try trust.note(noted, of: term)
             noteTerm(term, trust, in: &batch)
-            try engine.apply(batch, at: decoded.version, mark: index, late: staging.late, durability: .buffered)
+            try engine.apply(batch, sorted: unpacked?.sorted, at: decoded.version, mark: index, late: staging.late)
             if let evaluator {
                 for late in staging.late { evaluator.crowded.note(late.batch, at: late.version) }
                 evaluator.crowded.note(batch, at: decoded.version)
             }
             appliedTerm = term
             totalsTrust = trust
-            if decoded.touchesCatalog { try catalog.apply(decoded.batch, at: decoded.version) }
+            if decoded.touchesCatalog { try catalog.apply(noted, at: decoded.version) }
         } catch {
             note(error)
             throw DatabaseError(wrapping: error)
@@ -368,13 +378,16 @@ public final class GroupDatabase {
             purpose = error is TooManySteps ? .trial : .reading
         }
         let transaction = evaluator.transaction
+        var known = prepared ?? PreparedWrite()
+        // Work on one document has a bound of steps. A search has none, and others would wait for it.
+        known.holdsRoom =
+            if case .statement(let need) = purpose { need.work != nil && evaluator.holdsRoom } else { false }
         let preparation = WritePreparation(
             engine: engine, overlay: transaction?.lend(),
             collection: (transaction == nil ? evaluator.catalog : catalog)[request.collection], request: request,
             context: evaluator.queryContext(context, of: request.body),
             since: transaction?.position ?? evaluator.appliedPosition,
-            options: options, purpose: purpose,
-            known: prepared ?? PreparedWrite())
+            options: options, purpose: purpose, known: known)
         return Evaluation(.deferred(DeferredRead(.preparation(preparation), isLong: purpose.isLong)))
     }
 

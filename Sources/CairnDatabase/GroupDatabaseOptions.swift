@@ -45,6 +45,16 @@ public struct GroupDatabaseOptions: Sendable {
     public var stepsAtOnce = 20_000
     /// Steps that a write may spend on one document where it stands; see ``DocumentWork``.
     var stepsOfDocumentAtOnce = 150_000
+    /// A document, value or log entry of so many bytes is copied, packed and unpacked on another thread.
+    var bytesCopiedAtOnce = 1 << 20
+    /// Index entries of one document that are worked out where the write stands: some milliseconds.
+    var entriesOfDocumentAtOnce = 4_000
+    /// Writes of one log entry that are sorted into the memtable where it is applied. More cost a flush.
+    var writesAppliedAtOnce = 50_000
+    /// What the change of one document may write, and how much that may be once it is compressed. The rest of a log
+    /// entry is for the writes before it; see ``Evaluator/requireFit(_:_:for:of:)``.
+    var changeBytesMax = 248 << 20
+    var compressedChangeBytesMax = 51 << 20
     /// Entries that nobody sees, of one value of a unique index, from which on it is one of ``CrowdedValues``.
     var entriesOfCrowdedValue = 512
     /// Such entries that a transaction passes to know whether somebody has written the value: some milliseconds.

@@ -15,9 +15,12 @@ extension DataGroup {
         if let token, let interruption = read.interruption { running[token] = interruption }
         let clock = readers.monotonicClock
         let isOverdue = waiting.deadline.map { deadline in { @Sendable in clock() >= deadline } }
+        let holdsRoom = read.holdsRoom
+        if holdsRoom { largeWritesAway += 1 }
         let conclude: (DeferredRead.Outcome) -> Void = { [weak self] outcome in
             guard let self else { return waiting.completion(.failure(.unavailable("the node is shutting down"))) }
             if let token { running[token] = nil }
+            if holdsRoom { largeWritesAway -= 1 }
             if let read = database.longRead(of: outcome) { return runDeferred(read, for: waiting) }
             if let answer = database.conclude(outcome, context) {
                 settle(waiting, answer, wrote: false)

@@ -202,7 +202,7 @@ extension DataGroup {
     public var hasFullEntry: Bool { openBytes >= options.batchBytes && canPropose }
 
     private var canPropose: Bool {
-        guard database.hasProposal, bytesInFlight < options.bytesInFlightMax,
+        guard database.hasProposal, !isPacking, bytesInFlight < options.bytesInFlightMax,
             throttledUntil == 0 || clock.nanoseconds >= throttledUntil
         else { return false }
         if openBytes >= options.batchBytes { return true }
@@ -214,7 +214,9 @@ extension DataGroup {
         guard let consensus, canPropose, !throttle() else { return }
         let now = UInt64(max(0, clock.wallMilliseconds))
         openBytes = 0
-        while let proposal = database.takeProposal(nowMilliseconds: now) {
+        while let proposal = takePackedProposal(nowMilliseconds: now) {
+            // Statements are refused before it comes to this. Once committed, it would stop replicas for good.
+            guard proposal.canBeUnpacked else { return dropTip("an entry is larger than replicas unpack") }
             do throws(GroupProposalError) {
                 lastProposed = try consensus.propose(proposal.payload, in: group).index
             } catch {

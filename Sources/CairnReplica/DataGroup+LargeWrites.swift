@@ -22,7 +22,7 @@ extension DataGroup {
     /// Whether the followers have the last large document. If only the majority were waited for, documents would queue
     /// up on the connection to the slowest one, and with them the heartbeats of all groups.
     var takesLargeDocument: Bool {
-        guard !isPausing else { return false }
+        guard !isPausing, largeWritesAway == 0 else { return false }
         guard let (index, until) = largeEntry else { return true }
         if clock.nanoseconds < until, consensus?.isUnderWay(index, in: group) == true { return false }
         largeEntry = nil

@@ -30,7 +30,10 @@ extension DataGroup: ReplicatedStateMachine {
     private func apply(_ entry: Entry) throws(DatabaseError) {
         let (index, term) = (entry.index.rawValue, entry.term.rawValue)
         switch entry.kind {
-        case .normal: try database.apply(index: index, term: term, payload: entry.payload)
+        case .normal:
+            let unpacked = unpacking.isEmpty ? nil : unpacking[entry.index]
+            try database.apply(index: index, term: term, payload: entry.payload, unpacked: unpacked?.entry)
+            if unpacked != nil { unpacking[entry.index] = nil }
         case .empty: try database.applyEmpty(index: index, term: term)
         case .configuration: try database.applyConfiguration(index: index, term: term, payload: entry.payload)
         }
@@ -96,6 +99,7 @@ extension DataGroup: ReplicatedStateMachine {
         }
         database.replaceEngine(engine, holding: system)
         openingDamage = nil
+        unpacking = [:]
         endWatches(.met)
         try TabletDirectory.removeOthers(than: tablet, in: self.directory, fileSystem)
     }
@@ -155,6 +159,7 @@ extension DataGroup: ReplicatedStateMachine {
     /// Closes the tablet; the replica is not used after that.
     public func close() throws {
         endTerm("the node is shutting down")
+        unpacking = [:]
         // Threads that read for nobody any more would keep the node from its end.
         for interruption in running.values { interruption.raise() }
         loseOffice()

@@ -80,6 +80,12 @@ public final class DataGroup {
     var isPausing = false
     /// The last entry with a large document, and until when followers are waited for that lack it.
     var largeEntry: (index: LogIndex, until: UInt64)?
+    /// Large writes that have their turn, and whose documents are being worked out on another thread.
+    var largeWritesAway = 0
+    /// Whether the next proposal is being packed on another thread.
+    var isPacking = false
+    /// The large entries among those that are to be applied next.
+    var unpacking: [LogIndex: Unpacking] = [:]
     /// The clock as evaluations are lent it; made once, because each write needs it.
     let readClock: () -> UInt64
     /// Of the indexes whose routers are gone.

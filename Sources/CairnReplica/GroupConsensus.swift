@@ -32,6 +32,9 @@ public protocol GroupConsensus: AnyObject {
 
     /// Has followers learn of commits at once, because one of them waits until it has applied what is in the log now.
     func announceCommits(of group: GroupID)
+
+    /// Goes on with the committed entries that the replica was not ready for.
+    func resumeApplying(in group: GroupID)
 }
 
 extension GroupConsensus {
@@ -43,6 +46,9 @@ extension GroupConsensus {
 
     /// Where commits are announced by ticks, whoever waits for them has patience.
     public func announceCommits(of group: GroupID) {}
+
+    /// A host that never asks whether the replica is ready has nothing that waits.
+    public func resumeApplying(in group: GroupID) {}
 }
 
 extension GroupHost: GroupConsensus {}

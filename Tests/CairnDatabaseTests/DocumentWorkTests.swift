@@ -90,7 +90,8 @@ import Testing
 
     @Test func F02_aTrialKeepsFewLargeDocuments() throws {
         try group.start()
-        let text = Value(String(repeating: "x", count: WritePreparation.keptBytesMax / 4))
+        // Larger ones are changed one at a time, without a trial.
+        let text = Value(String(repeating: "x", count: WritePreparation.keptBytesMax / 6))
         for id in 0..<8 { try group.insert(["_id": Value(id), "n": Self.n, "t": text]) }
         let statements: [Document] = (0..<8).map { ["q": ["_id": Value($0)], "u": [["$set": ["v": Self.count]]]] }
         let request = group.request(.update, [:], statements, session: .test(1, 1))
@@ -99,7 +100,7 @@ import Testing
         while kept.count < 100, try group.step(request, .cacheOnly, &prepared) == nil {
             kept.append(prepared?.done.count ?? 0)
         }
-        #expect(kept.max() == 2)
+        #expect(kept.max() == 3)
         #expect(try group.ids(["v": Self.n]).count == 8)
     }
 

@@ -202,7 +202,12 @@ import Testing
             group.database.noteWaitForRoom(true)
             if case .unfinished = evaluate(other).outcome {} else { Issue.record("it came later and went first") }
             group.database.noteWaitForRoom(false)
-            #expect(isDone(evaluate(other, progress)))
+            var evaluation = evaluate(other, progress)
+            if case .deferred(let change) = evaluation.outcome {
+                #expect(change.holdsRoom && other.operation != .insert)
+                evaluation = evaluate(other, change.run().preparedWrite)
+            }
+            #expect(isDone(evaluation))
         }
         group.propose()
         try group.applyAll()

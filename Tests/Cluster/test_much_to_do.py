@@ -343,6 +343,53 @@ def test_F02_the_largest_documents(beside, db):
         assert [document["count"] for document in joined] == [1] * count
 
 
+@pytest.mark.largest_documents
+def test_F02_the_largest_documents_with_their_images_for_a_stream(beside, db):
+    first, second = (random.Random(seed).randbytes(NEARLY_16_MIB) for seed in (1, 2))
+    db.create_collection("large", changeStreamPreAndPostImages={"enabled": True})
+    kinds = [{"$project": {"operationType": 1}}]
+    with db.large.watch(kinds) as stream:
+        with beside.bystander("documents of 16 MiB with their images"):
+            db.large.insert_one({"_id": 1, "text": first})
+            db.large.replace_one({"_id": 1}, {"text": second})
+            db.large.update_one({"_id": 1}, {"$set": {"n": 1}})
+            # Its description would be the fourth copy in one log entry.
+            with pytest.raises(OperationFailure, match="once compressed") as refused:
+                db.large.update_one({"_id": 1}, {"$set": {"text": first}})
+            assert refused.value.code == 10334
+            assert db.large.find_one_and_delete({"_id": 1}) == {"_id": 1, "text": second, "n": 1}
+        assert [next(stream)["operationType"] for _ in range(4)] == ["insert", "replace", "update", "delete"]
+
+
+def test_F04_a_document_with_a_long_indexed_array(beside, db):
+    count = size(100_000, 400_000)
+    db.lists.create_index("values")
+    with beside.bystander(f"a document with {count} indexed values"):
+        db.lists.insert_one({"_id": 1, "values": list(range(count))})
+        at_once(4, lambda n: db.lists.update_one({"_id": 1}, {"$push": {"values": -1 - n}}))
+        db.lists.create_index([("values", -1)])
+        for index in ("values_1", "values_-1"):
+            for value in (-4, -1, count - 1):
+                assert db.lists.count_documents({"values": value}, hint=index) == 1
+        assert db.lists.delete_one({"_id": 1}).deleted_count == 1
+    assert db.command("validate", "lists")["valid"]
+
+
+def test_F04_index_entries_of_hundreds_of_megabytes_are_refused(beside, db):
+    """They compress so well that a log entry could carry them, and no replica would unpack it."""
+    document = {"text": "a" * 200_000, "values": list(range(2_000))}
+    pattern = [("text", 1), ("values", 1)]
+    db.indexed.create_index(pattern)
+    db.plain.insert_one(document)
+    with beside.bystander("index entries of 400 MB"):
+        for write in (lambda: db.indexed.insert_one(document), lambda: db.plain.create_index(pattern)):
+            with pytest.raises(OperationFailure, match="text_1_values_1") as refused:
+                write()
+            assert refused.value.code == 10334
+    assert db.indexed.count_documents({}) == 0
+    assert list(db.plain.index_information()) == ["_id_"]
+
+
 def test_F03_one_statement_for_many_documents(beside, db):
     count = size(40_000, 1_000_000)
     db.documents.create_indexes([IndexModel(name) for name in "abcdv"])

@@ -1,6 +1,7 @@
 import CairnBSON
 import CairnDefects
 import CairnQuery
+import CairnStorage
 
 /// What a change of one document does to the index entries of its collection, worked out before anything is written.
 struct IndexChanges {
@@ -9,6 +10,71 @@ struct IndexChanges {
     var removed: [[UInt8]] = []
     /// What indexes become with this change.
     var newFlags: [(index: IndexID, flags: IndexFlags)] = []
+    var bulks: [BulkEntries] = []
+    /// What all of them take of a batch at most.
+    var byteCount = 0
+
+    /// Of an operation's kind and lengths.
+    private static let framingBytes = 7
+
+    /// Without the bulks.
+    var batch: WriteBatch {
+        var batch = WriteBatch()
+        batch.reserveCapacity(byteCount)
+        for key in removed { batch.delete(key) }
+        for entry in written { batch.put(entry.key, entry.value) }
+        return batch
+    }
+
+    /// - Returns: whether `new` makes the index multikey.
+    @inline(__always)
+    mutating func add(
+        _ index: IndexState, record: [UInt8], old: Document?, new: Document?, _ options: GroupDatabaseOptions
+    ) throws -> Bool {
+        let (first, firstRemoved, bytesMax) = (written.count, removed.count, options.indexEntryBytesMax)
+        let before = try old.map { try index.entries(of: $0, record: record, bytesMax: bytesMax).entries } ?? []
+        let isMultikey =
+            try new.map { try index.appendEntries(of: $0, record: record, bytesMax: bytesMax, to: &written) } ?? false
+        if !before.isEmpty { keepDifference(from: before, since: first) }
+        for place in first..<written.count {
+            byteCount += written[place].key.count + written[place].value.count + Self.framingBytes
+        }
+        for place in firstRemoved..<removed.count { byteCount += removed[place].count + Self.framingBytes }
+        guard byteCount <= options.changeBytesMax else { throw index.entriesTooLarge }
+        return isMultikey
+    }
+
+    /// The same by another thread's result.
+    mutating func add(_ difference: EntryDifference) -> Bool {
+        written += difference.changes.written
+        removed += difference.changes.removed
+        bulks += difference.changes.bulks
+        byteCount += difference.changes.byteCount
+        return difference.isMultikey
+    }
+
+    /// Takes out of the entries from `first` on those that are `before` already, and notes which of these have to go.
+    /// The keys of both are sorted and free of repetitions.
+    private mutating func keepDifference(from before: [IndexEntry], since first: Int) {
+        let after = Array(written[first...])
+        written.removeSubrange(first...)
+        var old = before.startIndex
+        var new = after.startIndex
+        while old < before.count || new < after.count {
+            let order =
+                old == before.count
+                ? 1 : new == after.count ? -1 : ByteOrder.compare(before[old].key, after[new].key[...])
+            if order < 0 {
+                removed.append(before[old].key)
+                old += 1
+                continue
+            }
+            // A key may stay where a type changes, as from 1 to 1.0.
+            if order > 0 || before[old].value != after[new].value { written.append(after[new]) }
+            if order == 0 { old += 1 }
+            new += 1
+        }
+    }
 }
 
 extension Evaluator {
@@ -27,7 +93,7 @@ extension Evaluator {
     ) throws -> IndexChanges {
         var changes = IndexChanges()
         changes.written.reserveCapacity(new == nil ? 0 : collection.indexes.count)
-        let bytesMax = options.indexEntryBytesMax
+        let known = try longDifferences(collection.indexes, record: record, old: old, new: new, touched, of: statement)
         for index in collection.indexes {
             if let touched, !index.extractor.mayChange(with: touched) { continue }
             guard index.isMaintained else {
@@ -36,13 +102,13 @@ extension Evaluator {
                 continue
             }
             let (first, removedBefore) = (changes.written.count, changes.removed.count)
-            let before = try old.map { try index.entries(of: $0, record: record, bytesMax: bytesMax).entries } ?? []
-            if let new {
-                let isMultikey = try index.appendEntries(
-                    of: new, record: record, bytesMax: bytesMax, to: &changes.written)
-                if isMultikey, !index.isMultikey { changes.newFlags.append((index.id, .multikey)) }
-            }
-            if !before.isEmpty { keepDifference(from: before, since: first, in: &changes) }
+            let isMultikey =
+                if let difference = known?[index.id] {
+                    changes.add(difference)
+                } else {
+                    try changes.add(index, record: record, old: old, new: new, options)
+                }
+            if isMultikey, !index.isMultikey { changes.newFlags.append((index.id, .multikey)) }
             guard index.descriptor.isUnique else { continue }
             if hasTransactions {
                 // A value that is given up is not free before the commit.
@@ -58,6 +124,32 @@ extension Evaluator {
         return changes
     }
 
+    /// Has another thread work the entries out where they are many; nil where they are not.
+    func longDifferences(
+        _ indexes: [IndexState], record: [UInt8], old: Document?, new: Document?, _ touched: [String]?,
+        of statement: Int?
+    ) throws -> [IndexID: EntryDifference]? {
+        let few = options.entriesOfDocumentAtOnce
+        guard max(old?.byteCount ?? 0, new?.byteCount ?? 0) > few, isBounded, statement != nil else { return nil }
+        let indexes = indexes.filter { $0.isMaintained && touched.map($0.extractor.mayChange(with:)) != false }
+        guard [old, new].contains(where: { EntryEstimate.isMore(than: few, of: $0, in: indexes) }) else { return nil }
+        // Of many who change one document side by side, all but one would work in vain.
+        if old != nil, new != nil, !hasWritten { try requireRoom() }
+        let (options, takesBulks) = (options, transaction == nil)
+        return try work(.entries, on: new ?? old ?? Document(), replacing: old, of: statement, isLong: true) {
+            var (differences, byteCount) = ([IndexID: EntryDifference](), 0)
+            for index in indexes {
+                let difference = try EntryDifference(
+                    in: index, record: record, old: old, new: new,
+                    bulkAbove: takesBulks && !index.descriptor.isUnique ? few / 4 : .max, options)
+                differences[index.id] = difference
+                byteCount += difference.changes.byteCount
+                guard byteCount <= options.changeBytesMax else { throw index.entriesTooLarge }
+            }
+            return differences
+        }
+    }
+
     /// - Throws: code 117 when an index that is not maintained is unique, until its successor can see to that.
     private func requireUniqueness(of index: IndexState, in collection: CollectionState) throws(QueryError) {
         guard index.descriptor.isUnique, index.descriptor.predecessor == nil,
@@ -71,39 +163,13 @@ extension Evaluator {
                 + "run the same build: try again then")
     }
 
-    /// Takes out of the entries from `first` on those that are `before` already, and notes which of these have to go. The keys of both are
-    /// sorted and free of repetitions.
-    private func keepDifference(from before: [IndexEntry], since first: Int, in changes: inout IndexChanges) {
-        let after = Array(changes.written[first...])
-        changes.written.removeSubrange(first...)
-        var old = before.startIndex
-        var new = after.startIndex
-        while old < before.count || new < after.count {
-            let order =
-                old == before.count
-                ? 1 : new == after.count ? -1 : ByteOrder.compare(before[old].key, after[new].key[...])
-            if order < 0 {
-                changes.removed.append(before[old].key)
-                old += 1
-                continue
-            }
-            // A key may stay where a type changes, as from 1 to 1.0.
-            if order > 0 || before[old].value != after[new].value { changes.written.append(after[new]) }
-            if order == 0 { old += 1 }
-            new += 1
-        }
-    }
-
-    /// Writes a document with the changes of its index entries; nil deletes it.
-    func write(
-        _ collection: CollectionState, record: [UInt8], document: Document?, _ changes: IndexChanges
-    ) throws {
+    func write(_ changes: IndexChanges, in collection: CollectionState) throws {
         for (id, new) in changes.newFlags {
             let flags = catalog.flags(of: collection.id, id).union(new)
             try putSystem(.indexFlags(collection.id, id), [flags.rawValue])
         }
         if !options.defects.contains(.leaveOldIndexEntries) { for entry in changes.removed { delete(entry) } }
         for entry in changes.written { put(entry.key, entry.value[...]) }
-        if let document { put(record, document.bytes) } else { delete(record) }
+        for bulk in changes.bulks { write(bulk) }
     }
 }

@@ -30,8 +30,13 @@ extension IndexState {
             entries.append(IndexEntry(key: key, value: value))
             return key.count - record.count > StoredValue.bytesMax
         case .spread(let extracted, let isMultikey):
+            var byteCount = 0
             var keys = try extracted.map { fields in
-                try key(record: record, bytesMax: bytesMax) { append(fields, to: &$0) }
+                let key = try key(record: record, bytesMax: bytesMax) { append(fields, to: &$0) }
+                // Each repeats the other fields, so a document of a megabyte could ask for gigabytes.
+                byteCount += key.count
+                guard byteCount <= ProposalPayload.batchBytesMax else { throw entriesTooLarge }
+                return key
             }
             keys.sort { ByteOrder.compare($0, $1[...]) < 0 }
             var last: [UInt8]?
@@ -82,6 +87,14 @@ extension IndexState {
                 ErrorCode(17280), "key of \(key.count) bytes is too large for index \(descriptor.name)")
         }
         return key
+    }
+
+    var entriesTooLarge: QueryError {
+        QueryError(
+            .bsonObjectTooLarge,
+            "with index \(descriptor.name) the index entries of one document are too large for one write: each element "
+                + "of an array has an entry, which repeats the _id and the other fields; shorten them, or drop the index"
+        )
     }
 
     /// The part of an entry that a unique index allows once: everything before slot and `_id`.

@@ -70,6 +70,11 @@ public struct DeferredRead: Sendable {
         return filter?["_id"].map(KeySpace.isPlainID) ?? false
     }
 
+    /// Whether it is for the large write whose turn it is. Others wait until that is back.
+    package var holdsRoom: Bool {
+        if case .preparation(let preparation) = work { preparation.known.holdsRoom } else { false }
+    }
+
     /// What ends the work before its time; nil for work that is short.
     public var interruption: Interruption? {
         switch work {

@@ -24,7 +24,7 @@ struct ChangeQueue {
     mutating func write(into proposals: inout ProposalQueue, of group: GroupID, at version: Version) {
         guard !records.isEmpty || proposals.batchTouchesCatalog else { return }
         for (ordinal, record) in zip(UInt32(0)..., records) {
-            proposals.batch.put(ChangeLog.key(ChangePosition(version, group: group, ordinal: ordinal)), record)
+            proposals.put(ChangeLog.key(ChangePosition(version, group: group, ordinal: ordinal)), record)
         }
         (records, byteCount, lastAdded) = ([], 0, version)
     }
@@ -46,18 +46,31 @@ extension Evaluator {
         return found
     }
 
-    /// To be called once a document of a collection that ``isRecorded(_:)`` has been written.
-    func record(from old: Document?, to new: Document?, by update: Update? = nil, in collection: CollectionState) {
-        let description = if let old, let new { update?.description(from: old, to: new) } else { Document?.none }
-        let record = ChangeRecord(
-            from: old, to: new, description: description, in: collection.descriptor, by: transaction?.id)
-        guard let transaction else { return queue(record.document.bytes) }
+    /// The ``ChangeRecord`` for a document of a collection that ``isRecorded(_:)``.
+    func record(
+        from old: Document?, to new: Document?, by update: Update?, in collection: CollectionState, of statement: Int?
+    ) throws -> Document {
+        let id = transaction?.id
+        @Sendable func make() -> Document {
+            let description = if let old, let new { update?.description(from: old, to: new) } else { Document?.none }
+            return ChangeRecord(from: old, to: new, description: description, in: collection.descriptor, by: id)
+                .document
+        }
+        // The record of a deletion has the document only as an image.
+        let oldBytes = new != nil || collection.descriptor.keepsImages ? old?.byteCount ?? 0 : 0
+        guard max(oldBytes, new?.byteCount ?? 0) >= options.bytesCopiedAtOnce else { return make() }
+        return try work(.record, on: new ?? old ?? Document(), replacing: old, of: statement, isLong: true, make)
+    }
+
+    /// To be called once its document has been written.
+    func add(record: Document) {
+        guard let transaction else { return queue(record.bytes) }
         guard !options.defects.contains(.recordNoTransactions) else { return }
         let ordinal = UInt32(truncatingIfNeeded: transaction.position)
         let position = ChangePosition(in: transaction.id, group: catalog.group, ordinal: ordinal)
         let key = ChangeLog.key(position)
-        put(key, record.document.bytes)
-        transaction.recordedByteCount += key.count + record.document.byteCount
+        put(key, record.bytes)
+        transaction.recordedByteCount += key.count + record.byteCount
     }
 
     /// Carries out ``GroupOperation/record``.

@@ -1,23 +1,25 @@
 import CairnBSON
 import CairnQuery
 
-/// What a statement computes from one document and nothing else. Any thread can do it, and the result holds for as
-/// long as the document has the same bytes.
+/// What a statement computes from one document, or from what that is before and after. Any thread can do it, and the
+/// result holds for as long as they have the same bytes.
 struct DocumentWork: Sendable {
-    enum Kind: Sendable { case match, change, upsert, validation, survey }
+    enum Kind: Sendable { case match, change, upsert, validation, survey, entries, record, compression }
 
     struct Done: Sendable {
         let input: Document
+        var former: Document?
         let result: Result<any Sendable, QueryError>
-        let steps: Int
+        var steps = 0
         /// Whether it failed for want of steps or memory.
-        let isTooCostly: Bool
+        var isTooCostly = false
         /// How often it was done for this document, which others kept changing.
-        let attempt: Int
+        var attempt = 1
     }
 
     let kind: Kind
     let input: Document
+    var former: Document?
     var attempt = 1
     let compute: @Sendable () throws -> any Sendable
 
@@ -36,7 +38,8 @@ struct DocumentWork: Sendable {
         if meter.end != .steps { try meter.checkEnd() }
         let refusal = meter.error ?? (memory.hasRefused ? Self.outOfMemory : nil)
         return Done(
-            input: input, result: refusal.map { .failure($0) } ?? result, steps: steps, isTooCostly: refusal != nil,
+            input: input, former: former, result: refusal.map { .failure($0) } ?? result, steps: steps,
+            isTooCostly: refusal != nil,
             attempt: attempt)
     }
 
@@ -44,22 +47,40 @@ struct DocumentWork: Sendable {
         .exceededMemoryLimit, "the write needs more memory than the queries of this node leave")
 }
 
+/// Mostly the bytes are the very same, and megabytes need not be compared.
+private func isSame(_ left: Document?, _ right: Document?) -> Bool {
+    guard let left, let right else { return left == nil && right == nil }
+    let (one, other) = (left.bytes, right.bytes)
+    if one.span.isIdentical(to: other.span) { return true }
+    return left == right
+}
+
 extension Evaluator {
     /// Computes something from a document: here if that is soon done, else by the result of another thread.
     ///
-    /// - Parameter statement: its place in the request; nil when it cannot be put aside.
+    /// - Parameters:
+    ///   - former: the document that `input` replaces, if the result depends on it.
+    ///   - statement: its place in the request; nil when it cannot be put aside.
+    ///   - isLong: whether it is known not to be soon done.
     /// - Throws: what `compute` throws; ``Unprepared`` when another thread has to do it first.
     @inline(__always)
     func work<Output: Sendable>(
-        _ kind: DocumentWork.Kind, on input: Document, of statement: Int?,
-        _ compute: @escaping @Sendable () throws -> Output
+        _ kind: DocumentWork.Kind, on input: Document, replacing former: Document? = nil, of statement: Int?,
+        isLong: Bool = false, _ compute: @escaping @Sendable () throws -> Output
     ) throws -> Output {
         guard isBounded, let statement else { return try compute() }
         var attempt = 1
         if let done = prepared?.done[statement]?[kind] {
-            if done.input.bytes == input.bytes, let output = try done.result.get() as? Output { return output }
+            if isSame(done.input, input), isSame(done.former, former), let output = try done.result.get() as? Output {
+                return output
+            }
             if done.input["_id"] == input["_id"] { attempt = done.attempt + 1 }
         }
+        func elsewhere() -> Unprepared {
+            let work = DocumentWork(kind: kind, input: input, former: former, attempt: attempt) { try compute() }
+            return Unprepared(statement: statement, after: nil, work: work)
+        }
+        if isLong, attempt <= WritePreparation.roundsMax { throw elsewhere() }
         // A statement that may not read the disk has few steps as a whole. One whose document keeps changing would
         // never end elsewhere.
         guard limit.mayUseDisk, attempt <= WritePreparation.roundsMax else { return try compute() }
@@ -67,10 +88,7 @@ extension Evaluator {
         let allowed = options.stepsOfDocumentAtOnce + input.byteCount / 32
         let meter = WorkMeter(steps: allowed)
         let (result, steps) = meter.run { (Result { try compute() }, allowed - meter.stepsLeft) }
-        guard !meter.isSpent else {
-            let work = DocumentWork(kind: kind, input: input, attempt: attempt) { try compute() }
-            throw Unprepared(statement: statement, after: nil, work: work)
-        }
+        guard !meter.isSpent else { throw elsewhere() }
         try WorkMeter.count(steps)
         return try result.get()
     }

@@ -57,4 +57,8 @@ public struct Proposal: Sendable {
     public let version: Version
     /// Answers with `restsOn` at or below this may go once it is applied.
     public let position: TipPosition
+
+    package var canBeUnpacked: Bool {
+        ProposalPayload.batchByteCount(of: payload[...]) <= ProposalPayload.batchBytesMax
+    }
 }

@@ -63,11 +63,17 @@ extension Evaluator {
                 guard let key = AdoptedSessions.key(collection.id, session: key), let bytes = document["r"]?.asBinary
                 else { throw QueryError(.badValue, "adopt: no session") }
                 var record = try SessionRecord(decoding: bytes.data[...])
-                if let known = try view.get(key[...]).map({ try SessionRecord(decoding: $0) }) {
+                // Mostly it is filed as it came, and an image of megabytes is not copied.
+                var merged = bytes.data[...]
+                if let stored = try view.get(key[...]) {
+                    let known = try SessionRecord(decoding: stored)
                     if known.transactionNumber > record.transactionNumber { continue }
-                    if known.transactionNumber == record.transactionNumber { record.add(known) }
+                    if known.transactionNumber == record.transactionNumber, ByteOrder.compare(stored, merged) != 0 {
+                        record.add(known)
+                        merged = record.encoded()[...]
+                    }
                 }
-                put(key, record.encoded()[...])
+                put(key, merged)
             }
             if isBatchFull { closeBatch(nowMilliseconds: context.nowMilliseconds) }
         }

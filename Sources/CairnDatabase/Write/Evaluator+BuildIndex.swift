@@ -24,13 +24,18 @@ extension Evaluator {
 
         // A step is one statement: what collides is found before anything is written. Documents of the step itself may
         // collide too, so the fields that it adds are remembered.
-        var added: [IndexEntry] = []
+        var added = IndexChanges()
         var fields: [ArraySlice<UInt8>: Int] = [:]
         var isMultikey = false
         for (position, record) in records.enumerated() {
-            let (entries, isSpread) = try index.entries(
-                of: record.document, record: record.key, bytesMax: options.indexEntryBytesMax)
-            var isEnough = added.count >= step.entriesMax
+            let isLong = EntryEstimate.isMore(than: options.entriesOfDocumentAtOnce, of: record.document, in: [index])
+            // A document with many entries begins a step.
+            var isEnough =
+                added.written.count >= step.entriesMax || added.byteCount >= IndexBuildStep.bytesMax
+                || isLong && position > 0
+            var (own, isSpread) = (IndexChanges(), false)
+            if !isEnough { isSpread = try addEntries(of: record, in: index, isLong: isLong, to: &own) }
+            let entries = own.written
             if hasTransactions {
                 // An entry that is written now would outlast what a staged transaction does to it at an older version.
                 let unique = isChecked ? entries.map { Array(index.uniquePart(of: $0.key, record: record.key)) } : []
@@ -44,6 +49,9 @@ extension Evaluator {
                 break
             }
             isMultikey = isMultikey || isSpread
+            // Some of those may be there. To write them again is quicker than to look.
+            added.bulks += own.bulks
+            added.byteCount += own.byteCount
             for entry in entries {
                 if isChecked {
                     let part = index.uniquePart(of: entry.key, record: record.key)
@@ -53,10 +61,10 @@ extension Evaluator {
                             entry.key, of: record.document, namespace: collection.descriptor.namespace)
                     }
                 }
-                if try view.get(entry.key[...]) == nil { added.append(entry) }
+                if try view.get(entry.key[...]) == nil { added.written.append(entry) }
             }
         }
-        for entry in added { put(entry.key, entry.value[...]) }
+        try write(added, in: collection)
         var flags = index.flags
         if isMultikey { flags.insert(.multikey) }
         if next == nil { flags.insert(.ready) }
@@ -67,6 +75,20 @@ extension Evaluator {
             StepReply(
                 scanned: records.count, resume: next?.dropFirst(KeySpace.prefixBytes),
                 slots: next.map { view.slots(of: collection, before: $0[...]) }))
+    }
+
+    /// - Returns: whether they make the index multikey.
+    private func addEntries(
+        of record: (key: [UInt8], document: Document), in index: IndexState, isLong: Bool,
+        to entries: inout IndexChanges
+    ) throws -> Bool {
+        let (key, document) = record
+        guard isLong else { return try entries.add(index, record: key, old: nil, new: document, options) }
+        let known = try longDifferences([index], record: key, old: nil, new: document, nil, of: 0)?[index.id]
+        let isMultikey =
+            try known.map { entries.add($0) } ?? entries.add(index, record: key, old: nil, new: document, options)
+        try requireFit(entries, (nil, nil, nil), for: document, of: 0)
+        return isMultikey
     }
 }
 

@@ -60,9 +60,7 @@ extension Evaluator {
             delete(CappedOrder.orderKey(collection.id, sequence))
             delete(CappedOrder.placeKey(collection.id, record: record[...]))
             if let document {
-                let changes = try indexChanges(collection, record: record, old: document, new: nil)
-                try write(collection, record: record, document: nil, changes)
-                if isRecorded(collection) { self.record(from: document, to: nil, in: collection) }
+                try write(nil, over: document, record: record, in: collection, of: nil)
             } else {
                 delete(record)
             }

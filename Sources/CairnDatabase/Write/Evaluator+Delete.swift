@@ -44,8 +44,9 @@ extension Evaluator {
                 var result = StatementResult(n: 0)
                 if statement.isMulti {
                     let many = StatementAboutMany(index, statement, in: collection)
+                    let place = run.canPause ? index : nil
                     result = try forEachMatch(of: many, in: &run, context) { old, key, result throws in
-                        try remove(old, record: key, from: collection)
+                        try remove(old, record: key, from: collection, of: place)
                         result.n += 1
                     }
                     if run.isPaused { return }
@@ -53,7 +54,7 @@ extension Evaluator {
                     statement.filter, nil, statement.find.hint, collection, statement.collation,
                     record: statement.find.record, of: index)
                 {
-                    try remove(found.document, record: found.key, from: collection)
+                    try remove(found.document, record: found.key, from: collection, of: index)
                     result.n = 1
                 }
                 run.count(index, result)
@@ -64,17 +65,15 @@ extension Evaluator {
     }
 
     /// Deletes a document and its index entries.
-    func remove(_ document: Document, record: [UInt8], from collection: CollectionState) throws {
+    ///
+    /// - Parameter statement: its place in the request; nil when it cannot be put aside.
+    func remove(_ document: Document, record: [UInt8], from collection: CollectionState, of statement: Int? = nil)
+        throws
+    {
         try lock(record, in: collection)
         let place = try place(of: record, in: collection)
-        if collection.indexes.isEmpty {
-            delete(record)
-        } else {
-            let changes = try indexChanges(collection, record: record, old: document, new: nil)
-            try write(collection, record: record, document: nil, changes)
-        }
+        try write(nil, over: document, record: record, in: collection, of: statement)
         count(collection, documents: -1, bytes: -document.byteCount)
-        if isRecorded(collection) { self.record(from: document, to: nil, in: collection) }
         if let place { forget(document, record: record, at: place, of: collection) }
     }
 }

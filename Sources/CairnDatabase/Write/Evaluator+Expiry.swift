@@ -71,16 +71,20 @@ extension Evaluator {
         var (passed, removed) = (0, 0)
         // The next step reads the rest again, so an eighth goes however long that takes.
         while passed < records.count, passed <= records.count / 8 || !isShareOver {
-            defer { passed += 1 }
-            guard isStillPast[passed] else { continue }
             do {
-                try remove(records[passed].document, record: records[passed].key, from: collection)
-                removed += 1
+                if isStillPast[passed] {
+                    try remove(records[passed].document, record: records[passed].key, from: collection, of: 0)
+                    removed += 1
+                }
             } catch is Locked {
                 // The same holds for what a transaction has written.
+            } catch is Unprepared where removed > 0 {
+                // The next step begins with this document.
+                break
             }
+            passed += 1
+            if isBatchFull { closeBatch(nowMilliseconds: context.nowMilliseconds) }
         }
-        if isBatchFull { closeBatch(nowMilliseconds: context.nowMilliseconds) }
         let goesOn = passed > 0 && (hasMore || passed < records.count)
         return GroupReply(
             ExpireDocumentsReply(deleted: removed, next: goesOn ? Binary(records[passed - 1].entry) : nil))

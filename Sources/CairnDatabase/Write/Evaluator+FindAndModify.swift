@@ -45,11 +45,11 @@ extension Evaluator {
                 filter, sort, arguments.hint, collection, collation, record: arguments.record, of: 0)
             {
                 image = try Self.project(found.document, projection, filter)
-                try remove(found.document, record: found.key, from: collection)
+                try remove(found.document, record: found.key, from: collection, of: 0)
                 result.n = 1
             }
         } else {
-            let statement = try UpdateStatement(body, updateName: "update", in: collection, context: queryContext)
+            let statement = try updateStatement(0, body, named: "update", run, in: collection, queryContext)
             if let found = try firstMatch(
                 statement.filter, sort, arguments.hint, collection, collation, record: arguments.record, of: 0)
             {
@@ -60,6 +60,7 @@ extension Evaluator {
                     found.document, statement, at: 0, record: found.key, in: collection
                 ) { new throws in
                     if returnsNew { image = try Self.project(new, projection, statement.filter) }
+                    return image
                 }
                 result.n = 1
                 result.nModified = outcome.isModified ? 1 : 0
@@ -69,8 +70,7 @@ extension Evaluator {
                 if returnsNew { image = try Self.project(inserted, projection, statement.filter) }
             }
         }
-        // A copy: the document may be a slice of a block, and the session keeps it.
-        result.image = image?.compacted()
+        if let image { result.keep(image: image) }
         run.executed(0, result)
         run.flush(into: self)
         if isBatchFull { closeBatch(nowMilliseconds: context.nowMilliseconds) }

@@ -89,14 +89,8 @@ extension Evaluator {
             try work(.validation, on: document, of: index) { try validation.check(document, replacing: nil) }
         }
         let room = try makeRoom(for: document, in: collection)
-        if collection.indexes.isEmpty {
-            put(key, document.bytes)
-        } else {
-            let changes = try indexChanges(collection, record: key, old: nil, new: document, of: index)
-            try write(collection, record: key, document: document, changes)
-        }
+        try write(document, over: nil, record: key, in: collection, of: index)
         count(collection, documents: 1, bytes: document.byteCount)
-        if isRecorded(collection) { record(from: nil, to: document, in: collection) }
         if let room { try append(document, record: key, room, to: collection) }
     }
 

@@ -46,7 +46,9 @@ extension Evaluator {
                         try known == nil || filter.isAlwaysTrue
                         || work(.match, on: document, of: statement.index) { try filter.matches(document) }
                     if isMatch { try change(document, record, &result) }
-                } catch  where (error is Unprepared || error is Locked) && place > records.startIndex {
+                } catch
+                    where (error is Unprepared || error is Locked || error is NoRoomYet) && place > records.startIndex
+                {
                     // The next share begins with this document.
                     keep(matches, of: statement.index)
                     run.pause(at: statement.index, result)
@@ -116,13 +118,14 @@ extension Evaluator {
 
     // MARK: - Statements that take long to read
 
+    /// - Parameter name: of the field that has the change.
     func updateStatement(
-        _ index: Int, _ document: Document, _ run: StatementRun, in collection: CollectionState,
-        _ context: QueryContext
+        _ index: Int, _ document: Document, named name: String = "u", _ run: StatementRun,
+        in collection: CollectionState, _ context: QueryContext
     ) throws -> UpdateStatement {
         if let known = prepared?.updates[index] { return known }
-        try requirePreparation(of: document, at: index, run)
-        return try UpdateStatement(document, in: collection, context: context)
+        try requirePreparation(of: document, changing: name, at: index, run)
+        return try UpdateStatement(document, updateName: name, in: collection, context: context)
     }
 
     func deleteStatement(
@@ -134,12 +137,29 @@ extension Evaluator {
         return try DeleteStatement(document, in: collection, context: context)
     }
 
-    /// - Throws: ``Unprepared`` for a filter that others should not wait for, or what is wrong with it.
-    private func requirePreparation(of statement: Document, at index: Int, _ run: StatementRun) throws {
+    /// - Throws: ``Unprepared`` for a filter or change that others should not wait for, or what is wrong with it.
+    private func requirePreparation(
+        of statement: Document, changing name: String? = nil, at index: Int, _ run: StatementRun
+    ) throws {
         if let error = prepared?.errors[index] { throw error }
-        guard isBounded, run.canPause || !hasWritten,
-            (statement["q"]?.asDocument?.byteCount ?? 0) > options.argumentBytesAtOnce
-        else { return }
+        guard statement.byteCount > options.argumentBytesAtOnce, isBounded, run.canPause || !hasWritten else { return }
+        let filterBytes = (statement["q"] ?? statement["query"])?.asDocument?.byteCount ?? 0
+        guard filterBytes > options.argumentBytesAtOnce || isLong(change: name.flatMap { statement[$0] }) else {
+            return
+        }
         throw Unprepared(statement: index, after: run.earlierResult(index)?.after)
+    }
+
+    /// Paths of operators that are parsed in a few milliseconds.
+    private static let pathsAtOnce = 1_000
+
+    private func isLong(change: Value?) -> Bool {
+        // A pipeline is parsed throughout, as a filter is.
+        guard case .document(let fields)? = change else {
+            return change?.asArray?.document.byteCount ?? 0 > options.argumentBytesAtOnce
+        }
+        return fields.byteCount >= options.bytesCopiedAtOnce
+            || fields.prefix { $0.name.utf8.first == UInt8(ascii: "$") }
+                .contains { $0.value.asDocument?.count ?? 0 > Self.pathsAtOnce }
     }
 }

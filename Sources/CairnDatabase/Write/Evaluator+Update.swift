@@ -15,11 +15,14 @@ struct UpdateStatement {
     let collation: Collation?
     /// Which of several documents that match is meant: the first in this order.
     let sort: SortSpecification?
+    /// Of the statement without its filter.
+    let byteCount: Int
 
     init(
         _ document: Document, updateName: String = "u", in collection: CollectionState, context: QueryContext
     ) throws {
         find = try FindArguments(document)
+        byteCount = document.byteCount - find.filter.byteCount
         var context = context
         collation = find.collation(in: collection)
         context.collation = collation
@@ -145,31 +148,31 @@ extension Evaluator {
     ///
     /// - Parameters:
     ///   - index: the statement's place in the request; nil when it cannot be put aside.
-    ///   - willWrite: told of the result before anything is written; may throw to prevent it.
+    ///   - willWrite: told of the result before anything is written; may throw to prevent it. Returns the image
+    ///     that the session is to remember, if any.
     func replace(
         _ old: Document, _ statement: UpdateStatement, at index: Int?, record: [UInt8], in collection: CollectionState,
-        willWrite: (Document) throws -> Void = { _ in }
+        willWrite: (Document) throws -> Document? = { _ in nil }
     ) throws -> Update.Outcome {
         let validation = validation(of: collection)
-        let outcome = try work(.change, on: old, of: index) { try statement.outcome(for: old, validation: validation) }
+        let isLong = max(old.byteCount, statement.byteCount) >= options.bytesCopiedAtOnce
+        let outcome = try work(.change, on: old, of: index, isLong: isLong) {
+            try statement.outcome(for: old, validation: validation)
+        }
         guard outcome.isModified else {
-            try willWrite(outcome.document)
+            _ = try willWrite(outcome.document)
             return outcome
         }
         try lock(record, in: collection)
         let place = try place(of: record, in: collection)
-        if collection.indexes.isEmpty {
-            try willWrite(outcome.document)
-            put(record, outcome.document.bytes)
-        } else {
-            let changes = try indexChanges(
-                collection, record: record, old: old, new: outcome.document,
-                touched: statement.update.touchedPaths, of: index)
-            try willWrite(outcome.document)
-            try write(collection, record: record, document: outcome.document, changes)
+        do {
+            try write(outcome.document, over: old, record: record, in: collection, by: statement.update, of: index) {
+                try willWrite(outcome.document)
+            }
+        } catch let need as Unprepared {
+            throw need.keeping(outcome, of: .change, on: old)
         }
         count(collection, documents: 0, bytes: outcome.document.byteCount - old.byteCount)
-        if isRecorded(collection) { self.record(from: old, to: outcome.document, by: statement.update, in: collection) }
         if let place { resize(old, to: outcome.document, record: record, at: place, of: collection) }
         return outcome
     }
@@ -180,14 +183,19 @@ extension Evaluator {
     ) throws -> Document {
         let seconds = UInt32(truncatingIfNeeded: context.nowMilliseconds / 1_000)
         let (id, validation) = (objectIDs.next(seconds: seconds), validation(of: collection))
-        let document = try work(.upsert, on: Document(), of: index) {
+        let isLong = statement.byteCount >= options.bytesCopiedAtOnce
+        let document = try work(.upsert, on: Document(), of: index, isLong: isLong) {
             let document = try (statement.supplied ?? statement.update).upsertDocument(
                 filter: statement.supplied == nil ? statement.filter : .all, newID: .objectID(id))
             try validation?.check(document, replacing: nil)
             return document
         }
         guard let key = try recordKeyForInsertion(of: document, into: collection) else { throw Self.badID(document) }
-        try insert(document, at: index, record: key, into: collection, validation: nil)
+        do {
+            try insert(document, at: index, record: key, into: collection, validation: nil)
+        } catch let need as Unprepared {
+            throw need.keeping(document, of: .upsert, on: Document())
+        }
         return document
     }
 

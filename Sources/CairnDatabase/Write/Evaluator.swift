@@ -22,7 +22,7 @@ final class Evaluator {
     private(set) var proposedCeiling: Version
     private var ceilingPosition: TipPosition = 0
 
-    private var proposals = ProposalQueue()
+    private var proposals: ProposalQueue
 
     /// Whether the request at hand is exempt from the rules of its collection (`bypassDocumentValidation`).
     private var bypassesValidation = false
@@ -56,6 +56,7 @@ final class Evaluator {
     ) {
         self.transactions = transactions
         self.totals = totals
+        proposals = ProposalQueue(longValueBytes: options.bytesCopiedAtOnce)
         changes = ChangeQueue(applied: engine.lastVersion)
         self.engine = engine
         self.options = options
@@ -96,6 +97,8 @@ final class Evaluator {
     var waitsForRoom = false
     /// Whether there are writes that came before and wait for it.
     var othersWaitForRoom = false
+    /// Whether the statement at hand has been given that room.
+    private(set) var holdsRoom = false
 
     // MARK: - Positions
 
@@ -112,9 +115,17 @@ final class Evaluator {
     var hasRoomForLargeDocument: Bool { !hasMuchUnderWay && engine.writePressure < 0.5 }
 
     func requireRoom(for document: Document) throws {
-        guard document.byteCount >= WriteShare.largeDocumentBytes, isBounded, transaction == nil else { return }
-        let isFirst = !othersWaitForRoom || prepared?.waitsForRoom == true
-        if !isFirst || !hasRoomForLargeDocument || share?.takesLargeDocument == false { throw NoRoomYet() }
+        if document.byteCount >= WriteShare.largeDocumentBytes { try requireRoom() }
+    }
+
+    /// A write keeps the room while other threads work for it, so that nobody changes its document meanwhile.
+    func requireRoom() throws {
+        guard isBounded, transaction == nil else { return }
+        if prepared?.holdsRoom != true || hasWritten {
+            let isFirst = !othersWaitForRoom || prepared?.waitsForRoom == true
+            if !isFirst || !hasRoomForLargeDocument || share?.takesLargeDocument == false { throw NoRoomYet() }
+        }
+        holdsRoom = true
     }
 
     var hasProposal: Bool { proposals.hasClosed || !proposals.batch.isEmpty }
@@ -149,7 +160,7 @@ final class Evaluator {
         if let transaction { return transaction.set(key, value) }
         bytesWritten &+= value.count
         if KeySpace.isRecord(key) { recent.note(key, at: openPosition) }
-        proposals.batch.put(key, value)
+        proposals.put(key, value)
         tip.set(key, value, position: openPosition)
     }
 
@@ -159,8 +170,17 @@ final class Evaluator {
         cost &+= 1
         if let transaction { return transaction.set(key, nil) }
         if KeySpace.isRecord(key) { recent.note(key, at: openPosition) }
-        proposals.batch.delete(key)
+        proposals.batch.tail.delete(key)
         tip.set(key, nil, position: openPosition)
+    }
+
+    func write(_ bulk: BulkEntries) {
+        precondition(transaction == nil, "a transaction takes index entries one by one")
+        willWrite()
+        cost &+= bulk.batch.count
+        bytesWritten &+= bulk.batch.byteCount
+        proposals.batch.append(sharing: bulk.batch)
+        tip.add(bulk.table, position: openPosition)
     }
 
     /// Adds a record to the change log, at the version that the open batch will get.
@@ -173,7 +193,7 @@ final class Evaluator {
     /// Deletes a range whose keys are never read again; see ``Tip``.
     func deleteRange(from: [UInt8], to: [UInt8]) {
         willWrite()
-        proposals.batch.deleteRange(from: from, to: to)
+        proposals.batch.tail.deleteRange(from: from, to: to)
     }
 
     /// A statement that has written can no longer be put aside, so it goes on to its end from here.
@@ -186,6 +206,7 @@ final class Evaluator {
     /// that has written nothing can be put aside though others have.
     func beginStatement(_ index: Int) {
         cost &+= Self.statementCost
+        holdsRoom = false
         // Where its document is has been found out, so that it is soon done.
         let goesOn = mode == .any || prepared?.found[index] != nil || prepared?.done[index] != nil
         limit.setMayUseDisk(goesOn)
@@ -261,13 +282,18 @@ final class Evaluator {
 
     /// - Parameter version: the last that the clock has given out.
     func closeBatch(at version: Version) {
-        totals.write(into: &proposals.batch, at: version, applied: engine.lastVersion)
+        totals.write(into: &proposals.batch.tail, at: version, applied: engine.lastVersion)
         changes.write(into: &proposals, of: catalog.group, at: version)
         proposals.close(at: version, ceiling: proposedCeiling)
     }
 
     /// A proposal that is not applied yet, as it was before it was packed.
     func written(at version: Version) -> ProposalPayload? { proposals.written(at: version) }
+
+    func nextPacking(nowMilliseconds: UInt64) -> ProposalQueue.Packing? {
+        if !proposals.hasClosed { closeBatch(nowMilliseconds: nowMilliseconds) }
+        return proposals.nextPacking
+    }
 
     func takeProposal(nowMilliseconds: UInt64) -> Proposal? {
         if !proposals.hasClosed { closeBatch(nowMilliseconds: nowMilliseconds) }
@@ -309,7 +335,7 @@ final class Evaluator {
         bytesWritten = 0
         self.share = share
         resting = nil
-        waitsForRoom = false
+        (waitsForRoom, holdsRoom) = (false, false)
         limit.setMayUseDisk(mode == .any)
         defer { limit.setMayUseDisk(true) }
         bypassesValidation = WriteBody(request.body).bypassesValidation
@@ -368,6 +394,7 @@ final class Evaluator {
         var progress = prepared ?? PreparedWrite()
         progress.hasReaders = isBounded
         progress.isWhole = false
+        progress.holdsRoom = false
         progress.run = resting
         progress.waitsForRoom = waitsForRoom
         // What looks at applied state next has to find there what the former statements wrote.
@@ -426,7 +453,7 @@ final class Evaluator {
     /// Past the tip, where nobody looks for them: the ledger has them.
     private func write(_ known: CollectionTotals, of collection: CollectionID, era: UInt64) {
         willWrite()
-        proposals.batch.put(CollectionTotals.key(collection), known.encoded(era: era)[...])
+        proposals.put(CollectionTotals.key(collection), known.encoded(era: era)[...])
     }
 
     func forgetTotals(of collection: CollectionID) { totals.remove(collection) }

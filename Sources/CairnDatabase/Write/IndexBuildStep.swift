@@ -3,8 +3,8 @@ import CairnStorage
 
 /// The documents whose entries one request puts into an index that is being filled.
 struct IndexBuildStep {
-    /// Bytes of documents that one step reads: some milliseconds' work.
-    private static let bytesMax = 1 << 20
+    /// Bytes of documents that one step reads, and of entries that it writes: some milliseconds' work.
+    static let bytesMax = 1 << 20
     /// Entries that any step may write: a document with an array has many.
     private static let entriesLeast = 2_000
 

@@ -30,6 +30,8 @@ public struct PreparedWrite: Sendable {
     public internal(set) var isWhole = false
     /// Whether it is to go on when ``GroupDatabase/hasRoomForLargeDocument`` says so.
     public internal(set) var waitsForRoom = false
+    /// Whether it had that room when it was put aside.
+    var holdsRoom = false
     /// Whether some of its statements may have been carried out.
     public var isBegun: Bool { run != nil }
 }
@@ -45,4 +47,12 @@ struct Unprepared: Error {
     let after: [UInt8]?
     /// What it has to work out, if it has found its document.
     var work: DocumentWork?
+    /// What it has worked out on the way there. Done again, that could come out differently: with another time or `_id`.
+    var earlier: [DocumentWork.Kind: DocumentWork.Done] = [:]
+
+    func keeping(_ output: any Sendable, of kind: DocumentWork.Kind, on input: Document) -> Unprepared {
+        var need = self
+        need.earlier[kind] = DocumentWork.Done(input: input, result: .success(output))
+        return need
+    }
 }

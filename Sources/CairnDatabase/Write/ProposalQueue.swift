@@ -1,4 +1,5 @@
 import CairnStorage
+import Synchronization
 
 /// The log entries of one term on their way from the evaluator to the tablet: the batch that is open, the proposals
 /// that are closed and not taken, and all that are not applied yet.
@@ -8,23 +9,54 @@ struct ProposalQueue {
     private struct InFlight {
         let position: TipPosition
         /// What it writes, as it was before it was packed, so that its leader need not unpack it.
-        let payload: ProposalPayload
+        var payload: ProposalPayload
+        let byteCount: Int
+        /// Of one in pieces, until it is taken. The payload's batch is only its tail meanwhile.
+        var packing: Packing?
 
         var version: Version { payload.version }
-        var byteCount: Int { payload.batch.byteCount }
     }
 
+    /// Joins and compresses a proposal's pieces, once, on any thread.
+    final class Packing: Sendable {
+        private let header: ProposalPayload
+        private let pieces: PiecedBatch
+        private let packed = Mutex<(payload: ProposalPayload, bytes: [UInt8])?>(nil)
+
+        init(_ header: ProposalPayload, _ pieces: PiecedBatch) { (self.header, self.pieces) = (header, pieces) }
+
+        var isDone: Bool { packed.withLock { $0 != nil } }
+
+        @discardableResult
+        func run() -> (payload: ProposalPayload, bytes: [UInt8]) {
+            if let done = packed.withLock({ $0 }) { return done }
+            var payload = header
+            let bytes = payload.encode(pieces)
+            packed.withLock { $0 = (payload, bytes) }
+            return (payload, bytes)
+        }
+    }
+
+    /// A value of so many bytes stays out of the open batch until that is packed.
+    private let longValueBytes: Int
     /// What the next proposal writes.
-    var batch = WriteBatch()
+    var batch = PiecedBatch()
     var batchTouchesCatalog = false
     /// The position of the open batch.
     private(set) var openPosition: TipPosition = 1
     private(set) var appliedPosition: TipPosition = 0
-    /// Closed and not taken, oldest first.
-    private var closed: [Proposal] = []
     /// Closed and not applied, oldest first.
     private var inFlight: [InFlight] = []
     private var inFlightBytes = 0
+    /// So many of the last of them are not taken.
+    private var closedCount = 0
+
+    init(longValueBytes: Int) { self.longValueBytes = longValueBytes }
+
+    @inline(__always)
+    mutating func put(_ key: [UInt8], _ value: ArraySlice<UInt8>) {
+        if value.count < longValueBytes { batch.tail.put(key, value) } else { batch.put(key, sharing: value) }
+    }
 
     /// The position that an answer rests on which has seen everything so far; zero when nothing is under way.
     var lastPosition: TipPosition { batch.isEmpty ? inFlight.last?.position ?? 0 : openPosition }
@@ -32,7 +64,7 @@ struct ProposalQueue {
     /// Bytes that are written and not applied.
     var byteCount: Int { inFlightBytes + batch.byteCount }
 
-    var hasClosed: Bool { !closed.isEmpty }
+    var hasClosed: Bool { closedCount > 0 }
 
     /// The version of the oldest proposal that is closed and not applied.
     var firstVersion: Version? { inFlight.first?.version }
@@ -45,21 +77,40 @@ struct ProposalQueue {
     /// Ends the open batch: what follows belongs to the next log entry.
     mutating func close(at version: Version, ceiling: Version) {
         let payload = ProposalPayload(
-            version: version, ceiling: ceiling, touchesCatalog: batchTouchesCatalog, batch: batch)
-        closed.append(Proposal(payload: payload.encoded(), version: version, position: openPosition))
-        inFlight.append(InFlight(position: openPosition, payload: payload))
+            version: version, ceiling: ceiling, touchesCatalog: batchTouchesCatalog, batch: batch.tail)
+        let packing = batch.isWhole ? nil : Packing(payload, batch)
+        inFlight.append(
+            InFlight(position: openPosition, payload: payload, byteCount: batch.byteCount, packing: packing))
+        closedCount += 1
         inFlightBytes += batch.byteCount
         openPosition += 1
-        batch = WriteBatch()
+        batch = PiecedBatch()
         batchTouchesCatalog = false
     }
 
-    mutating func takeClosed() -> Proposal? { closed.isEmpty ? nil : closed.removeFirst() }
+    /// What ``takeClosed()`` would have to do, if that takes long.
+    var nextPacking: Packing? {
+        guard hasClosed, let packing = inFlight[inFlight.count - closedCount].packing else { return nil }
+        return packing.isDone ? nil : packing
+    }
 
-    /// The proposal that is to be applied next, if it has that version.
+    mutating func takeClosed() -> Proposal? {
+        guard hasClosed else { return nil }
+        let place = inFlight.count - closedCount
+        closedCount -= 1
+        let packed = inFlight[place].packing.take()?.run()
+        if let packed { inFlight[place].payload = packed.payload }
+        return Proposal(
+            payload: packed?.bytes ?? inFlight[place].payload.encoded(), version: inFlight[place].version,
+            position: inFlight[place].position)
+    }
+
+    /// The proposal with that version, if it is taken and not applied.
     func written(at version: Version) -> ProposalPayload? {
-        guard let first = inFlight.first, first.version == version else { return nil }
-        return first.payload
+        for place in 0..<inFlight.count - closedCount where inFlight[place].version == version {
+            return inFlight[place].payload
+        }
+        return nil
     }
 
     /// Notes that the entry with that version was applied here.
@@ -86,8 +137,6 @@ struct ProposalQueue {
         precondition(openPosition == position + 1, "the open batch is at \(openPosition), after \(position)")
         precondition(inFlight.isEmpty || version <= clock, "the clock is at \(clock), behind \(version)")
         precondition(inFlightBytes == inFlight.reduce(0) { $0 + $1.byteCount }, "\(inFlightBytes) bytes are miscounted")
-        precondition(
-            closed.lazy.map(\.position).elementsEqual(inFlight.suffix(closed.count).lazy.map(\.position)),
-            "proposals were taken out of their order")
+        precondition(closedCount <= inFlight.count, "a proposal was applied before it was taken")
     }
 }

@@ -189,10 +189,17 @@ struct SessionRecord: Hashable {
             result.nModified = try reader.integer(Int32.self)
             let flags = try reader.integer(UInt8.self)
             if flags & 1 != 0 { result.upserted = try reader.document(validating: true).compacted()[""] }
-            if flags & 2 != 0 { result.image = try reader.document(validating: true).compacted() }
+            if flags & 2 != 0 { result.keep(image: try reader.document(validating: true)) }
             if flags & 4 != 0 { result.after = Array(try reader.slice(count: try reader.count(ofAtLeast: 1))) }
             results[statement] = result
         }
         try reader.expectEnd()
+    }
+}
+
+extension StatementResult {
+    /// Keeps a copy, for the document may be a slice of a block. A large one is most of its block.
+    mutating func keep(image: Document) {
+        self.image = image.byteCount < WriteShare.largeDocumentBytes ? image.compacted() : image
     }
 }

@@ -6,6 +6,8 @@ import CairnStorage
 /// Two generations of tables: new proposals write into the younger; the older is dropped once all of its proposals are
 /// applied, and then the younger takes its place. An entry may so stay on after the engine has it; it says the same.
 ///
+/// A table that another thread has filled comes in as one more older generation.
+///
 /// The tip belongs to one term: a leader that loses office drops it with everything in it, because a proposal that did
 /// not commit must leave no trace, least of all in what is derived from it later.
 ///
@@ -14,10 +16,11 @@ import CairnStorage
 final class Tip {
     let term: UInt64
     private var younger = TipTable()
-    /// The older generation, if there is one.
+    /// The older generations, youngest first.
     private var frozen: [TipTable] = []
     private var youngerPosition: TipPosition = 0
-    private var olderPosition: TipPosition = 0
+    /// The last proposal of each older one.
+    private var frozenPositions: [TipPosition] = []
 
     init(term: UInt64) {
         self.term = term
@@ -37,6 +40,17 @@ final class Tip {
         youngerPosition = position
     }
 
+    /// Lays a table over all that was written so far.
+    func add(_ table: TipTable, position: TipPosition) {
+        if !younger.isEmpty { freeze(exchange(&younger, with: TipTable()), youngerPosition) }
+        freeze(table, position)
+    }
+
+    private func freeze(_ table: TipTable, _ position: TipPosition) {
+        frozen.insert(table, at: 0)
+        frozenPositions.insert(position, at: 0)
+    }
+
     /// Whether a proposal behind `position` writes a key that begins with `prefix`.
     func hasWrite(to prefix: [UInt8], behind position: TipPosition) -> Bool {
         layers.tables.contains { table in
@@ -51,14 +65,12 @@ final class Tip {
 
     /// Forgets generations that the engine has by now.
     func applied(through position: TipPosition) {
-        if !frozen.isEmpty, olderPosition <= position { frozen = [] }
-        guard frozen.isEmpty, !younger.isEmpty else { return }
-        if youngerPosition <= position {
-            younger = TipTable()
-        } else {
-            frozen = [younger]
-            olderPosition = youngerPosition
-            younger = TipTable()
+        while let oldest = frozenPositions.last, oldest <= position {
+            frozen.removeLast()
+            frozenPositions.removeLast()
         }
+        guard frozen.isEmpty, !younger.isEmpty else { return }
+        if youngerPosition > position { freeze(younger, youngerPosition) }
+        younger = TipTable()
     }
 }

@@ -52,6 +52,7 @@ struct WritePreparation: Sendable {
         prepared.hasReaders = true
         if case .statement(let need) = purpose, let work = need.work {
             prepared.done = prepared.done.filter { $0.key >= need.statement }
+            prepared.done[need.statement, default: [:]].merge(need.earlier) { $1 }
             prepared.done[need.statement, default: [:]][work.kind] = try work.run(options, interruption, isOverdue)
         } else if case .statement(let need) = purpose {
             try meter.run { () throws in try prepare(need, &prepared) }
@@ -78,15 +79,19 @@ struct WritePreparation: Sendable {
     /// The first statement that is not done.
     private var first: Int { known.run?.next ?? 0 }
 
+    private var statements: [Document] { request.operation == .findAndModify ? [request.body] : request.documents }
+    private var updateName: String { request.operation == .update ? "u" : "update" }
+
     /// Reads a statement and, if it is about many documents, looks for the next of them.
     private func prepare(_ need: Unprepared, _ prepared: inout PreparedWrite) throws {
-        guard let collection, need.statement < request.documents.count else { return }
-        let document = request.documents[need.statement]
+        guard let collection, need.statement < statements.count else { return }
+        let document = statements[need.statement]
         let many: StatementAboutMany?
         do {
-            if request.operation == .update {
+            if request.operation != .delete {
                 let statement =
-                    try prepared.updates[need.statement] ?? UpdateStatement(document, in: collection, context: context)
+                    try prepared.updates[need.statement]
+                    ?? UpdateStatement(document, updateName: updateName, in: collection, context: context)
                 prepared.updates[need.statement] = statement
                 many = statement.isMulti ? StatementAboutMany(need.statement, statement, in: collection) : nil
             } else {
@@ -124,7 +129,7 @@ struct WritePreparation: Sendable {
         var search = StatementSearch(
             view: view(limit), collection: collection, since: since)
         var statements: [Int: UpdateStatement] = [:]
-        let all = request.operation == .findAndModify ? [request.body][...] : request.documents[first...]
+        let all = self.statements[first...]
         let begin = WorkMeter.current?.stepsLeft ?? 0
         for (index, statement) in zip(first..., all.prefix(Self.statementsMax)) where !isAboutMany(statement) {
             // The rest can wait until these are done.
@@ -216,9 +221,8 @@ struct WritePreparation: Sendable {
     }
 
     private func updateStatement(_ statement: Document, in collection: CollectionState) throws -> UpdateStatement? {
-        let name = request.operation == .update ? "u" : "update"
-        guard statement[name] != nil else { return nil }
-        return try UpdateStatement(statement, updateName: name, in: collection, context: context)
+        guard statement[updateName] != nil else { return nil }
+        return try UpdateStatement(statement, updateName: updateName, in: collection, context: context)
     }
 
     /// Thrown for a statement that would take longer than all other writes of the group can wait.

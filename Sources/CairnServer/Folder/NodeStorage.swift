@@ -149,6 +149,9 @@ final class NodeStorage: Sendable {
         options.cluster = identity.link.number
         options.raft.heartbeatInterval = .milliseconds(configuration.heartbeatMilliseconds)
         options.raft.electionTimeout = .milliseconds(configuration.electionTimeoutMilliseconds / 2)
+        // One entry may have a document of 16 MiB three times: as it is stored, and before and after for a stream.
+        options.raft.entryBytesMax = PeerCodec.entryBytesMax
+        options.raft.uncommittedBytesMax = 2 * PeerCodec.entryBytesMax
         options.raft.quietAfter = .milliseconds(configuration.quietAfterMilliseconds)
         options.raft.quietHeartbeatInterval = max(.seconds(30), options.raft.electionTimeout)
         options.spaceReserveBytes = UInt64(configuration.spaceReserveBytes)

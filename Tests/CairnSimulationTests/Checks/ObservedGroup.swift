@@ -23,6 +23,8 @@ final class ObservedGroup: ReplicatedStateMachine {
 
     func noteDamage() throws { try group.noteDamage() }
 
+    func prepare(_ entries: [Entry]) -> Int { group.prepare(entries) }
+
     func apply(_ entries: ArraySlice<Entry>) throws {
         let before = group.appliedIndex
         defer { simulation.safety.observe(applied: entries, of: group.group, on: node, behind: before) }

@@ -100,6 +100,12 @@ final class Simulation {
         databaseOptions.documentsReadAtOnce = 8
         databaseOptions.entriesOfCrowdedValue = 2
         if sendsLargeRequests { databaseOptions.changeCostAtOnce = 60 }
+        if seed % 5 == 2, defects == Defects() {
+            // Ordinary documents and entries go the ways of those that have megabytes.
+            databaseOptions.bytesCopiedAtOnce = seed % 2 == 0 ? 40 : 200
+            databaseOptions.entriesOfDocumentAtOnce = 2
+            databaseOptions.writesAppliedAtOnce = 12
+        }
         routerOptions.transactionNanoseconds = 600_000_000
         databaseOptions.routerSilenceMillisecondsMax = 600
         if seed % 3 == 0 { databaseOptions.transactionPartWrites = 2 }

@@ -1,0 +1,58 @@
+import CairnBSON
+
+/// Tells whether a document's index entries take long to work out, from a look that is short whatever the document.
+struct EntryEstimate {
+    /// Bytes of a value that cost as much as an entry: to copy, and to make a collation's key of.
+    private static let copiedBytes = 256
+    private static let collatedBytes = 16
+
+    /// Entries that may still be found.
+    private var left: Int
+
+    static func isMore(than entries: Int, of document: Document?, in indexes: some Sequence<IndexState>) -> Bool {
+        // An element of an array has four bytes at least.
+        guard let document, document.byteCount > 4 * entries else { return false }
+        var estimate = EntryEstimate(left: entries)
+        return indexes.contains { index in
+            estimate.add(index, document)
+            return estimate.left < 0
+        }
+    }
+
+    private mutating func add(_ index: IndexState, _ document: Document) {
+        let bytes = index.collation == nil ? Self.copiedBytes : Self.collatedBytes
+        var (most, all) = (0, 0)
+        for route in index.routes {
+            var field = self
+            field.visit(.document(document), route[...], bytesOfEntry: bytes)
+            let cost = left - field.left
+            (most, all) = (max(most, cost), all + cost)
+        }
+        // Each entry of the array repeats the other fields.
+        left -= most * (1 + all - most)
+    }
+
+    private mutating func visit(_ value: Value, _ route: ArraySlice<BSONString>, bytesOfEntry: Int) {
+        switch value {
+        case .array(let array):
+            for element in array {
+                left -= 1
+                guard left >= 0 else { return }
+                visit(element, route, bytesOfEntry: bytesOfEntry)
+            }
+        case .document(let fields):
+            if let name = route.first, name != "$**" {
+                if let inner = fields[name] { visit(inner, route.dropFirst(), bytesOfEntry: bytesOfEntry) }
+                return
+            }
+            for field in fields {
+                left -= 1
+                guard left >= 0 else { return }
+                visit(field.value, [], bytesOfEntry: bytesOfEntry)
+            }
+        case .string(let text) where route.isEmpty: left -= text.utf8.count / bytesOfEntry
+        case .binary(let binary) where route.isEmpty: left -= binary.data.count / Self.copiedBytes
+        default: break
+        }
+    }
+}

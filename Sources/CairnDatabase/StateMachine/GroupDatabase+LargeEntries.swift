@@ -1,0 +1,54 @@
+import CairnStorage
+
+/// A large log entry, with all that is costly about applying it done.
+package struct UnpackedEntry: Sendable {
+    let payload: ProposalPayload
+    let sorted: SortedBatch?
+    /// Those of its writes that the database itself takes notice of.
+    let noted: WriteBatch
+
+    init(_ payload: ProposalPayload, sortsAbove writesMax: Int) {
+        self.payload = payload
+        guard payload.batch.count > writesMax else {
+            (sorted, noted) = (nil, payload.batch)
+            return
+        }
+        sorted = SortedBatch(payload.batch, at: payload.version)
+        var noted = WriteBatch()
+        payload.batch.forEach { operation in
+            switch operation {
+            case .put(let key, let value) where SystemKey.contains(key) || key.elementsEqual(CollectionTotals.markKey):
+                noted.put(key, value)
+            case .delete(let key) where SystemKey.contains(key): noted.delete(key)
+            default: break
+            }
+        }
+        self.noted = noted
+    }
+}
+
+// What a host may have other threads do ahead. Whatever it leaves undone is done when the entry is taken or applied.
+extension GroupDatabase {
+    /// Closes the open batch as ``takeProposal(nowMilliseconds:)`` would; nil when the rest of that is soon done.
+    package func packingOfNextProposal(nowMilliseconds: UInt64) -> (@Sendable () -> Void)? {
+        guard let packing = evaluator?.nextPacking(nowMilliseconds: nowMilliseconds) else { return nil }
+        return { packing.run() }
+    }
+
+    /// Nil when the committed entry is soon applied as it is.
+    package func unpacking(of bytes: ArraySlice<UInt8>, term: UInt64) -> (@Sendable () -> UnpackedEntry?)? {
+        guard ProposalPayload.batchByteCount(of: bytes) >= options.bytesCopiedAtOnce else { return nil }
+        let (own, writesMax) = (ownProposal(bytes, term: term), options.writesAppliedAtOnce)
+        if let own, own.batch.count <= writesMax { return nil }
+        return {
+            guard let payload = own ?? (try? ProposalPayload(decoding: bytes)) else { return nil }
+            return UnpackedEntry(payload, sortsAbove: writesMax)
+        }
+    }
+
+    /// A leader has what it wrote itself.
+    func ownProposal(_ bytes: ArraySlice<UInt8>, term: UInt64) -> ProposalPayload? {
+        guard let evaluator, evaluator.tip.term == term else { return nil }
+        return ProposalPayload.version(of: bytes).flatMap(evaluator.written(at:))
+    }
+}

@@ -1,0 +1,53 @@
+import CairnDatabase
+public import CairnRaft
+
+// To copy, compress or sort an entry of many megabytes would hold the loop, so other threads do that. The group's later
+// entries wait meanwhile; its heartbeats and other groups do not. They are the threads for lookups, where no query is
+// ahead.
+extension DataGroup {
+    enum Unpacking {
+        case underWay
+        /// Nil for an entry that does not decode, which is reported when it is applied.
+        case done(UnpackedEntry?)
+
+        var entry: UnpackedEntry? { if case .done(let entry) = self { entry } else { nil } }
+    }
+
+    /// The next proposal; nil when there is none, or it has to be packed first.
+    func takePackedProposal(nowMilliseconds now: UInt64) -> Proposal? {
+        guard let readers, let pack = database.packingOfNextProposal(nowMilliseconds: now) else {
+            return database.takeProposal(nowMilliseconds: now)
+        }
+        isPacking = true
+        readers.runLookup(pack) { [weak self] in
+            guard let self else { return }
+            isPacking = false
+            // It is a whole entry, which waits for no more requests.
+            openBytes += options.batchBytes
+        }
+        return nil
+    }
+
+    public func prepare(_ entries: [Entry]) -> Int {
+        guard let readers else { return entries.count }
+        return entries.firstIndex { $0.kind == .normal && !isReady(for: $0, readers) } ?? entries.count
+    }
+
+    private func isReady(for entry: Entry, _ readers: any ReaderPool) -> Bool {
+        let index = entry.index
+        switch unpacking.isEmpty ? nil : unpacking[index] {
+        case .underWay: return false
+        case .done: return true
+        case nil: break
+        }
+        guard let unpack = database.unpacking(of: entry.payload, term: entry.term.rawValue) else { return true }
+        unpacking[index] = .underWay
+        readers.runLookup(unpack) { [weak self] unpacked in
+            // A snapshot may have taken its place.
+            guard let self, unpacking[index] != nil else { return }
+            unpacking[index] = .done(unpacked)
+            consensus?.resumeApplying(in: group)
+        }
+        return false
+    }
+}
