@@ -22,7 +22,19 @@ extension Array where Element == UInt8 {
     /// Appends a slice in one copy; the generic `append(contentsOf:)` is several times slower for short ones.
     @inline(__always)
     mutating func append(slice: ArraySlice<UInt8>) {
-        unsafe slice.withUnsafeBufferPointer { bytes in unsafe append(contentsOf: bytes) }
+        unsafe slice.withUnsafeBufferPointer { bytes in
+            if bytes.count > Self.longBytes { makeRoom(forLong: bytes.count) }
+            unsafe append(contentsOf: bytes)
+        }
+    }
+
+    private static var longBytes: Int { 16 << 10 }
+
+    /// Left to itself the array would grow to just that size, and the zero that follows would have it copied again.
+    @inline(never)
+    private mutating func makeRoom(forLong length: Int) {
+        guard count + length > capacity else { return }
+        reserveCapacity(Swift.max(2 * capacity, count + length + length / 32))
     }
 
     mutating func append(cString name: String) {

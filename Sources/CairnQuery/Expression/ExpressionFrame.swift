@@ -135,22 +135,3 @@ struct ExpressionFrame {
         return Double((state ^ (state >> 31)) >> 11) * 0x1p-53
     }
 }
-
-extension Document {
-    /// True if documents and arrays lie in each other more than `limit` deep, this one counted.
-    func exceedsDepth(_ limit: Int) -> Bool {
-        // A level takes at least eight bytes, so what is small cannot be deep.
-        guard byteCount > limit * 7 else { return false }
-        if limit <= 0 { return true }
-        for element in self {
-            switch element.type {
-            case .document:
-                if case .document(let inner) = element.value, inner.exceedsDepth(limit - 1) { return true }
-            case .array:
-                if case .array(let inner) = element.value, inner.document.exceedsDepth(limit - 1) { return true }
-            default: break
-            }
-        }
-        return false
-    }
-}
