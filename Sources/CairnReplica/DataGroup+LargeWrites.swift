@@ -47,7 +47,17 @@ extension DataGroup {
             end > ended
         else { return }
         isPausing = true
-        endPause(after: end - ended, atLatest: ended &+ LargeWritePace.pauseNanosecondsMax)
+        beginPause(of: end - ended, atLatest: ended &+ LargeWritePace.pauseNanosecondsMax)
+    }
+
+    /// The time that a large entry takes to be applied is no pause: small writes spend it waiting behind the entry.
+    private func beginPause(of length: UInt64, atLatest latest: UInt64) {
+        guard database.hasMuchUnderWay, clock.nanoseconds &+ length < latest else {
+            return endPause(after: length, atLatest: latest)
+        }
+        clock.schedule(afterNanoseconds: Self.roomNanoseconds) { [weak self] in
+            self?.beginPause(of: length, atLatest: latest)
+        }
     }
 
     /// A pause goes on while the engine is behind, up to `latest`: at full pressure small writes would wait, too.
