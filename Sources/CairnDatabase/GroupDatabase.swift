@@ -36,6 +36,7 @@ public final class GroupDatabase {
     /// The transactions that applied state has staged, or finished lately.
     var staged = StagedTransactions()
     let cursors: CursorTable
+    private let largeTables = LargeTables()
     /// What a leader has beyond the applied state; nil on a follower.
     var evaluator: Evaluator?
     /// The first damage that a read or the engine's background work met; the tablet has to be replaced.
@@ -129,6 +130,8 @@ public final class GroupDatabase {
             noteTerm(term, trust, in: &batch)
             try engine.apply(batch, sorted: unpacked?.sorted, at: decoded.version, mark: index, late: staging.late)
             if let evaluator {
+                // To find them again costs the loop less than to look through so many writes.
+                if unpacked?.sorted != nil { evaluator.crowded = CrowdedValues() }
                 for late in staging.late { evaluator.crowded.note(late.batch, at: late.version) }
                 evaluator.crowded.note(batch, at: decoded.version)
             }
@@ -262,7 +265,9 @@ public final class GroupDatabase {
             term: term, engine: engine, catalog: catalog, clock: clock, options: options,
             totals: TotalsLedger(era: totalsTrust.era ?? term, number: termsBegun),
             transactions: TransactionTable(
-                over: engine, inheriting: staged, seed: options.cursorSeed ^ (term << 40) ^ (termsBegun << 32)))
+                over: engine, inheriting: staged, seed: options.cursorSeed ^ (term << 40) ^ (termsBegun << 32),
+                largeTables: largeTables),
+            largeTables: largeTables)
     }
 
     /// Drops the tip. Whoever waits for a position of this term will not learn from here what became of it.
@@ -413,6 +418,9 @@ public final class GroupDatabase {
 
     /// What frees the queries whose cursors were closed, for another thread to do; nil when there are none.
     package func takeFreeingOfCursors() -> (@Sendable () -> Void)? { cursors.takeFreeing() }
+
+    /// The same for the tables of large writes that are done. Call it every second or so.
+    package func takeFreeingOfTables() -> (@Sendable () -> Void)? { largeTables.takeFreeing() }
 
     /// How many cursors are open here.
     public var openCursorCount: Int { cursors.count }

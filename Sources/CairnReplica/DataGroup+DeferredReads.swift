@@ -29,7 +29,9 @@ extension DataGroup {
                 resumeWrite(waiting)
             }
         }
-        if read.isLong {
+        if read.isForLargeWrite {
+            readers.runLargeWrite({ read.run(isOverdue: isOverdue) }, then: conclude)
+        } else if read.isLong {
             readers.runLong({ read.run(isOverdue: isOverdue) }, then: conclude)
         } else if read.isLookup {
             readers.runLookup({ read.run(isOverdue: isOverdue) }, then: conclude)

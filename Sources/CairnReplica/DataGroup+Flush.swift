@@ -56,6 +56,7 @@ extension DataGroup {
     public func tick() {
         database.closeIdleCursors(context)
         freeClosedCursors()
+        if let free = database.takeFreeingOfTables() { readers?.run(free) {} }
         database.checkBackgroundWork()
         database.expireTransactions(context)
         endWatches(.late)

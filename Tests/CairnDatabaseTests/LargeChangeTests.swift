@@ -107,6 +107,47 @@ import Testing
         try group.validate()
     }
 
+    @Test(arguments: [false, true]) func F04_entriesOfWhatACappedCollectionDropsAreWorkedOutElsewhere(isChanged: Bool)
+        throws
+    {
+        let capped = try TestGroup(options: group.options)
+        capped.descriptor.options = ["capped": true, "size": .int64(1 << 20), "max": .int64(1)]
+        try capped.start([.on(1, ["tags": 1])])
+        try capped.insert(["_id": 1, "tags": tags(0..<30)])
+        let request = capped.request(.insert, [:], [["_id": 2]])
+        var prepared: PreparedWrite?
+        #expect(try capped.step(request, .cacheOnly, &prepared) == nil && prepared?.done[0]?[.evictions] != nil)
+        if isChanged { try capped.update(["_id": 1], ["tags": tags(20..<50)]) }
+        let entries = capped.log.count
+        while try capped.step(request, .cacheOnly, &prepared) == nil {}
+        #expect(try capped.ids([:]) == [2] && capped.log.count == entries + 1)
+        try capped.validate()
+    }
+
+    @Test func F04_entriesOfWhatACopyDeletesAreWorkedOutElsewhere() throws {
+        for id in 0..<6 { try group.insert(["_id": Value(id), "tags": tags(0..<1 + id % 2 * 30)]) }
+        let keys: [Document] = (0..<6).map {
+            let record = KeySpace.recordKey(TestGroup.collection, id: Value($0))
+            return ["k": .binary(Binary(Array(record.dropFirst(KeySpace.prefixBytes))))]
+        }
+        let request = group.request(.adopt, ["share": "keys"], keys, session: .test(1, 1))
+        var prepared: PreparedWrite?
+        while try group.step(request, .cacheOnly, &prepared) == nil {}
+        #expect(try prepared?.done[5]?[.entries] != nil && group.ids([:]).isEmpty)
+        try group.validate()
+    }
+
+    @Test func aLargeTableIsGivenAwayToBeFreedOnceNobodyHasIt() throws {
+        let wide = try TestGroup()
+        try wide.start([.on(1, ["tags": 1])])
+        let request = wide.request(.insert, [:], [["_id": 1, "tags": tags(0..<6_000)]])
+        var prepared: PreparedWrite?
+        while try wide.step(request, .cacheOnly, &prepared) == nil {}
+        withExtendedLifetime(prepared) { #expect(wide.database.takeFreeingOfTables() == nil) }
+        prepared = nil
+        #expect(wide.database.takeFreeingOfTables() != nil)
+    }
+
     @Test func F04_aChangeOfThousandsOfPathsIsParsedElsewhere() throws {
         let paths = Value.document(Document((0..<4_000).map { ("field\($0)", Value($0)) }))
         let request = group.request(.findAndModify, ["query": ["_id": 1], "update": ["$set": paths], "upsert": true])

@@ -30,7 +30,7 @@ import pytest
 from bson import Binary, Int64
 from conftest import STRICT, raw_command
 from pymongo import DeleteOne, IndexModel, InsertOne, MongoClient, UpdateOne
-from pymongo.errors import BulkWriteError, OperationFailure, PyMongoError
+from pymongo.errors import BulkWriteError, DuplicateKeyError, OperationFailure, PyMongoError
 from timing import in_time
 
 FULL = os.environ.get("CAIRN_FULL") == "1"
@@ -372,6 +372,52 @@ def test_F04_a_document_with_a_long_indexed_array(beside, db):
             for value in (-4, -1, count - 1):
                 assert db.lists.count_documents({"values": value}, hint=index) == 1
         assert db.lists.delete_one({"_id": 1}).deleted_count == 1
+    assert db.command("validate", "lists")["valid"]
+
+
+def test_F04_long_arrays_that_fight_over_one_value_of_a_unique_index(beside, db):
+    count = size(100_000, 1_000_000)
+    db.lists.create_index("values", unique=True)
+    refused = []
+
+    def insert(n):
+        try:
+            db.lists.insert_one({"_id": n, "values": [*range(n * count, (n + 1) * count), "shared"]})
+        except DuplicateKeyError as error:
+            refused.append(error.details["keyValue"])
+
+    with beside.bystander(f"three documents with {count} unique values"):
+        at_once(3, insert)
+        db.lists.create_index([("values", -1)], unique=True)
+    assert refused == [{"values": "shared"}] * 2
+    assert db.command("validate", "lists")["valid"]
+
+
+@pytest.mark.parametrize("unique", [False, True])
+def test_F04_a_long_indexed_array_in_a_transaction(beside, db, unique):
+    count = 99_000 if unique else size(200_000, 1_000_000)
+    db.lists.create_index("values", unique=unique)
+    with (
+        beside.bystander(f"a transaction with {count} indexed values"),
+        beside.client.start_session() as session,
+        session.start_transaction(),
+    ):
+        db.lists.insert_one({"_id": 1, "values": list(range(count))}, session=session)
+        assert db.lists.count_documents({"values": count - 1}, session=session) == 1
+        assert db.lists.count_documents({"values": count - 1}) == 0
+    assert db.lists.count_documents({"values": count - 1}) == 1
+    assert db.command("validate", "lists")["valid"]
+
+
+def test_F04_a_long_indexed_array_is_pushed_out_of_a_capped_collection(beside, db):
+    count = size(200_000, 1_000_000)
+    db.create_collection("lists", capped=True, size=32 * MIB, max=1).create_index("values")
+    db.lists.insert_one({"_id": 1, "values": list(range(count))})
+    with db.lists.watch() as stream:
+        with beside.bystander(f"{count} indexed values leave a capped collection"):
+            db.lists.insert_one({"_id": 2})
+        assert [next(stream)["operationType"] for _ in range(2)] == ["insert", "delete"]
+    assert db.lists.distinct("_id") == [2]
     assert db.command("validate", "lists")["valid"]
 
 

@@ -12,23 +12,27 @@ struct EntryDifference: Sendable {
         _ options: GroupDatabaseOptions
     ) throws {
         isMultikey = try changes.add(index, record: record, old: old, new: new, options)
-        guard changes.written.count + changes.removed.count > bulkAbove else { return }
-        changes = IndexChanges(bulks: [BulkEntries(changes)], byteCount: changes.byteCount)
+        if changes.singleCount > bulkAbove { changes = changes.inBulk }
     }
 }
 
-/// Entries that go into the open batch and the tip in one step, however many they are. They have no positions there,
-/// which only checks of unique values ask for.
+/// Entries that go into the open batch and the tip, or into a transaction, in one step, however many they are.
 ///
 /// Safety (`@unchecked Sendable`): the table is sorted before it leaves its thread, and only read afterwards.
 struct BulkEntries: @unchecked Sendable {
     let batch: WriteBatch
     let table = TipTable()
+    /// Of keys and values.
+    let byteCount: Int
+
+    var count: Int { batch.count }
 
     init(_ changes: IndexChanges) {
         batch = changes.batch
-        for key in changes.removed { table.set(key, nil) }
-        for entry in changes.written { table.set(entry.key, entry.value[...]) }
+        // Their position is not known yet. The tip has this table only for as long as they are not applied.
+        for key in changes.removed { table.set(key, nil, position: .max) }
+        for entry in changes.written { table.set(entry.key, entry.value[...], position: .max) }
         table.sortIn()
+        byteCount = changes.byteCount - batch.count * IndexChanges.framingBytes
     }
 }

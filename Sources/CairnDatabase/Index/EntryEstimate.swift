@@ -12,10 +12,18 @@ struct EntryEstimate {
     static func isMore(than entries: Int, of document: Document?, in indexes: some Sequence<IndexState>) -> Bool {
         // An element of an array has four bytes at least.
         guard let document, document.byteCount > 4 * entries else { return false }
+        return isMore(than: entries, ofAll: CollectionOfOne(document), in: indexes)
+    }
+
+    static func isMore(
+        than entries: Int, ofAll documents: some Sequence<Document>, in indexes: some Sequence<IndexState>
+    ) -> Bool {
         var estimate = EntryEstimate(left: entries)
-        return indexes.contains { index in
-            estimate.add(index, document)
-            return estimate.left < 0
+        return documents.contains { document in
+            indexes.contains { index in
+                estimate.add(index, document)
+                return estimate.left < 0
+            }
         }
     }
 
@@ -29,7 +37,7 @@ struct EntryEstimate {
             (most, all) = (max(most, cost), all + cost)
         }
         // Each entry of the array repeats the other fields.
-        left -= most * (1 + all - most)
+        left -= max(1, most * (1 + all - most))
     }
 
     private mutating func visit(_ value: Value, _ route: ArraySlice<BSONString>, bytesOfEntry: Int) {

@@ -1,6 +1,27 @@
 import CairnBSON
+import CairnQuery
 
 extension Evaluator {
+    /// To be called before a value of a unique index is taken or given up.
+    ///
+    /// - Throws: as ``lock(_:in:)``.
+    func claim(_ value: ArraySlice<UInt8>, in collection: CollectionState, except own: ValueJournal? = nil) throws {
+        journals.note(.one(value), in: collection.id, except: own)
+        try lock(Array(value), in: collection)
+    }
+
+    /// The error for an entry that is taken.
+    ///
+    /// - Parameter statement: given where the document has many entries, among which another thread is to look for it.
+    func duplicate(
+        _ entry: [UInt8], in index: IndexState, _ collection: CollectionState, of document: Document, _ statement: Int?
+    ) throws -> QueryError {
+        let namespace = collection.descriptor.namespace
+        return try work(.duplicate, on: document, of: statement, isLong: true) {
+            index.duplicate(entry, of: document, namespace: namespace)
+        }
+    }
+
     /// Whether another document has an entry with the same fields.
     ///
     /// - Parameter statement: its place in the request; nil when it cannot be put aside.

@@ -15,7 +15,13 @@ struct IndexChanges {
     var byteCount = 0
 
     /// Of an operation's kind and lengths.
-    private static let framingBytes = 7
+    static let framingBytes = 7
+
+    /// Entries that are in no bulk.
+    var singleCount: Int { written.count + removed.count }
+
+    /// The same entries as one bulk.
+    var inBulk: IndexChanges { IndexChanges(bulks: [BulkEntries(self)], byteCount: byteCount) }
 
     /// Without the bulks.
     var batch: WriteBatch {
@@ -46,11 +52,16 @@ struct IndexChanges {
 
     /// The same by another thread's result.
     mutating func add(_ difference: EntryDifference) -> Bool {
-        written += difference.changes.written
-        removed += difference.changes.removed
-        bulks += difference.changes.bulks
-        byteCount += difference.changes.byteCount
+        add(difference.changes)
         return difference.isMultikey
+    }
+
+    /// Adds the entries of others.
+    mutating func add(_ others: IndexChanges) {
+        written += others.written
+        removed += others.removed
+        bulks += others.bulks
+        byteCount += others.byteCount
     }
 
     /// Takes out of the entries from `first` on those that are `before` already, and notes which of these have to go.
@@ -110,16 +121,22 @@ extension Evaluator {
                 }
             if isMultikey, !index.isMultikey { changes.newFlags.append((index.id, .multikey)) }
             guard index.descriptor.isUnique else { continue }
-            if hasTransactions {
+            if hasTransactions || !journals.isEmpty {
                 // A value that is given up is not free before the commit.
                 for entry in changes.written[first...].map(\.key) + changes.removed[removedBefore...] {
-                    try lock(Array(index.uniquePart(of: entry, record: record)), in: collection)
+                    try claim(index.uniquePart(of: entry, record: record), in: collection)
                 }
             }
             guard let new else { continue }
             for entry in changes.written[first...] where try isTaken(index, entry.key, record: record, for: statement) {
-                throw index.duplicate(entry.key, of: new, namespace: collection.descriptor.namespace)
+                throw try duplicate(entry.key, in: index, collection, of: new, known == nil ? nil : statement)
             }
+        }
+        if let known, let statement {
+            let unique = collection.indexes.filter(\.descriptor.isUnique).flatMap { index in
+                (known[index.id]?.changes.bulks ?? []).map { UniqueBulk($0, in: index, record: record) }
+            }
+            try requireFree(unique, of: new ?? old ?? Document(), in: collection, statement)
         }
         return changes
     }
@@ -133,21 +150,24 @@ extension Evaluator {
         guard max(old?.byteCount ?? 0, new?.byteCount ?? 0) > few, isBounded, statement != nil else { return nil }
         let indexes = indexes.filter { $0.isMaintained && touched.map($0.extractor.mayChange(with:)) != false }
         guard [old, new].contains(where: { EntryEstimate.isMore(than: few, of: $0, in: indexes) }) else { return nil }
-        // Of many who change one document side by side, all but one would work in vain.
-        if old != nil, new != nil, !hasWritten { try requireRoom() }
-        let (options, takesBulks) = (options, transaction == nil)
-        return try work(.entries, on: new ?? old ?? Document(), replacing: old, of: statement, isLong: true) {
-            var (differences, byteCount) = ([IndexID: EntryDifference](), 0)
+        // Of many who change one document side by side, all but one would work in vain; and the entries of a small
+        // document may be as large as the largest.
+        if hasStatements, !hasWritten { try requireRoom() }
+        let document = new ?? old ?? Document()
+        let known = try work(.entries, on: document, replacing: old, of: statement, isLong: true) { [options] in
+            var (differences, byteCount, singleCount) = ([IndexID: EntryDifference](), 0, 0)
             for index in indexes {
                 let difference = try EntryDifference(
-                    in: index, record: record, old: old, new: new,
-                    bulkAbove: takesBulks && !index.descriptor.isUnique ? few / 4 : .max, options)
+                    in: index, record: record, old: old, new: new, bulkAbove: few / 4 - singleCount, options)
                 differences[index.id] = difference
                 byteCount += difference.changes.byteCount
+                singleCount += difference.changes.singleCount
                 guard byteCount <= options.changeBytesMax else { throw index.entriesTooLarge }
             }
             return differences
         }
+        for bulk in known.values.flatMap(\.changes.bulks) { largeTables.keep(bulk.table) }
+        return known
     }
 
     /// - Throws: code 117 when an index that is not maintained is unique, until its successor can see to that.

@@ -17,4 +17,16 @@ struct Layers {
         for table in frozen { if let found = table.lookup(key) { return found } }
         return nil
     }
+
+    /// Whether a proposal behind `position` writes a key that begins with `prefix`.
+    func hasWrite(to prefix: ArraySlice<UInt8>, behind position: TipPosition) -> Bool {
+        tables.contains { table in
+            var cursor = table.cursor(atOrAfter: prefix)
+            while let entry = cursor.entry, entry.key.starts(with: prefix) {
+                if entry.position > position { return true }
+                cursor.next()
+            }
+            return false
+        }
+    }
 }

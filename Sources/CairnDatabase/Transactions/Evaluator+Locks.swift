@@ -33,6 +33,16 @@ extension Evaluator {
         transactions.lock(key, for: transaction)
     }
 
+    /// Gives the transaction at hand values of which a ``UniqueCheck`` has shown that nobody else has locked or changed
+    /// them.
+    func lockChecked(_ bulk: UniqueBulk) throws {
+        guard let transaction else { return }
+        for value in bulk.values {
+            guard transaction.locks.count <= options.transactionLocksMax else { throw GroupFailure.error(tooLarge) }
+            transactions.lock(Array(value), for: transaction)
+        }
+    }
+
     var tooLarge: QueryError {
         QueryError(
             .transactionTooLarge,
@@ -51,7 +61,7 @@ extension Evaluator {
 
     /// Whether a key that begins so was written after a version up to which everything is applied.
     private func hasChanged(_ prefix: [UInt8], since version: Version) throws -> Bool {
-        if tip.hasWrite(to: prefix, behind: appliedPosition) { return true }
+        if tip.layers.hasWrite(to: prefix[...], behind: appliedPosition) { return true }
         guard version < engine.lastVersion else { return false }
         if let value = crowded.use(prefix[...], in: engine), value.since <= version { return value.lastWrite > version }
         let upper = ByteOrder.successor(ofPrefix: prefix)

@@ -59,6 +59,15 @@ final class OpenTransaction {
         youngest.set(key, value)
     }
 
+    /// Lays index entries over all that was written so far.
+    func add(_ bulk: BulkEntries) {
+        position += TipPosition(bulk.count)
+        byteCount += bulk.byteCount
+        youngest.sortIn()
+        if !youngest.isEmpty { frozen.insert(exchange(&youngest, with: TipTable()), at: 0) }
+        frozen.insert(bulk.table, at: 0)
+    }
+
     func count(_ collection: CollectionID, documents: Int, bytes: Int) {
         let change = CollectionTotals(documents: Int64(documents), bytes: Int64(bytes))
         totals[collection] = totals[collection].map { $0 + change } ?? change
@@ -96,28 +105,37 @@ final class OpenTransaction {
     /// Each statement pays for the order of what it wrote, or the commit would for all of them at once.
     func endWriting() { youngest.sortIn() }
 
-    /// The last write of each key in some tables, youngest table first. They must not change meanwhile.
+    /// The last write of each key in some tables, in the order of the keys. The tables must not change meanwhile.
     struct Writes: Sequence, IteratorProtocol {
-        private let tables: [TipTable]
-        private var table = 0
-        private var cursor: TipTable.Cursor?
+        private typealias Head = (entry: TipTable.Entry, cursor: TipTable.Cursor, age: Int)
 
+        /// What each table has next. The last has the least key, and of equal keys the youngest write.
+        private var heads: [Head] = []
+
+        /// - Parameter tables: youngest first.
         init(_ tables: [TipTable]) {
-            self.tables = tables
-            cursor = tables.first?.cursor(atOrAfter: [])
+            for (age, table) in tables.enumerated() { insert(table.cursor(atOrAfter: []), age) }
         }
 
         mutating func next() -> TipTable.Entry? {
-            while table < tables.count {
-                guard let entry = cursor?.entry else {
-                    table += 1
-                    cursor = table < tables.count ? tables[table].cursor(atOrAfter: []) : nil
-                    continue
-                }
-                cursor?.next()
-                if tables[..<table].allSatisfy({ $0.lookup(entry.key[...]) == nil }) { return entry }
+            guard let entry = heads.last?.entry else { return nil }
+            repeat {
+                var head = heads.removeLast()
+                head.cursor.next()
+                insert(head.cursor, head.age)
+            } while heads.last?.entry.key == entry.key
+            return entry
+        }
+
+        private mutating func insert(_ cursor: TipTable.Cursor, _ age: Int) {
+            guard let entry = cursor.entry else { return }
+            var (low, high) = (0, heads.count)
+            while low < high {
+                let middle = (low + high) / 2
+                let order = ByteOrder.compare(heads[middle].entry.key, entry.key[...])
+                if order > 0 || order == 0 && heads[middle].age > age { low = middle + 1 } else { high = middle }
             }
-            return nil
+            heads.insert((entry, cursor, age), at: low)
         }
     }
 }

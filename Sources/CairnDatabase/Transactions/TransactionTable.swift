@@ -11,6 +11,7 @@ final class TransactionTable {
     /// No change before this term is newer.
     let termBegan: Version
     private let engine: Engine
+    private let largeTables: LargeTables
     private(set) var all: [SessionStamp: OpenTransaction] = [:]
     private(set) var locks: [[UInt8]: OpenTransaction] = [:]
     /// Staged ones that keep others from more than ``locks`` says: from what a serializable one has read, and from all
@@ -30,7 +31,8 @@ final class TransactionTable {
     private static let closedMax = 50_000
     private var lastWorkspace: UInt64
 
-    init(over engine: Engine, inheriting staged: StagedTransactions, seed: UInt64) {
+    init(over engine: Engine, inheriting staged: StagedTransactions, seed: UInt64, largeTables: LargeTables) {
+        self.largeTables = largeTables
         self.engine = engine
         self.staged = staged
         termBegan = engine.lastVersion
@@ -62,8 +64,9 @@ final class TransactionTable {
     }
 
     func lock(_ key: [UInt8], for transaction: OpenTransaction) {
-        locks[key] = transaction
-        transaction.locks.append(key)
+        let holder = locks.updateValue(transaction, forKey: key)
+        assert(holder == nil || holder === transaction, "a lock was taken from its holder")
+        if holder == nil { transaction.locks.append(key) }
     }
 
     /// Ends a transaction here for good, whether there is anything of it or not.
@@ -77,6 +80,7 @@ final class TransactionTable {
     func remove(_ transaction: OpenTransaction) {
         all[transaction.id] = nil
         for key in transaction.locks { locks[key] = nil }
+        transaction.layers.tables.forEach(largeTables.keep)
         guards.removeAll { $0 === transaction }
         byteCount -= transaction.byteCount
         if !transaction.isInherited { engine.release(transaction.snapshot) }

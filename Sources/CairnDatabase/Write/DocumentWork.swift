@@ -4,7 +4,9 @@ import CairnQuery
 /// What a statement computes from one document, or from what that is before and after. Any thread can do it, and the
 /// result holds for as long as they have the same bytes.
 struct DocumentWork: Sendable {
-    enum Kind: Sendable { case match, change, upsert, validation, survey, entries, record, compression }
+    enum Kind: Sendable {
+        case match, change, upsert, validation, survey, entries, uniqueness, duplicate, evictions, record, compression
+    }
 
     struct Done: Sendable {
         let input: Document
@@ -48,7 +50,7 @@ struct DocumentWork: Sendable {
 }
 
 /// Mostly the bytes are the very same, and megabytes need not be compared.
-private func isSame(_ left: Document?, _ right: Document?) -> Bool {
+func isSame(_ left: Document?, _ right: Document?) -> Bool {
     guard let left, let right else { return left == nil && right == nil }
     let (one, other) = (left.bytes, right.bytes)
     if one.span.isIdentical(to: other.span) { return true }
@@ -62,16 +64,20 @@ extension Evaluator {
     ///   - former: the document that `input` replaces, if the result depends on it.
     ///   - statement: its place in the request; nil when it cannot be put aside.
     ///   - isLong: whether it is known not to be soon done.
+    ///   - holds: whether a result is still right, if it depends on more than those documents.
     /// - Throws: what `compute` throws; ``Unprepared`` when another thread has to do it first.
     @inline(__always)
     func work<Output: Sendable>(
         _ kind: DocumentWork.Kind, on input: Document, replacing former: Document? = nil, of statement: Int?,
-        isLong: Bool = false, _ compute: @escaping @Sendable () throws -> Output
+        isLong: Bool = false, _ compute: @escaping @Sendable () throws -> Output,
+        holds: (Output) -> Bool = { _ in true }
     ) throws -> Output {
         guard isBounded, let statement else { return try compute() }
         var attempt = 1
         if let done = prepared?.done[statement]?[kind] {
-            if isSame(done.input, input), isSame(done.former, former), let output = try done.result.get() as? Output {
+            if isSame(done.input, input), isSame(done.former, former), let output = try done.result.get() as? Output,
+                holds(output)
+            {
                 return output
             }
             if done.input["_id"] == input["_id"] { attempt = done.attempt + 1 }

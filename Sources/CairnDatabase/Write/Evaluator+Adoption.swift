@@ -58,7 +58,13 @@ extension Evaluator {
             case .keys:
                 let record = collection.recordKey(ofCopied: key.data)
                 guard let bytes = try view.get(record[...]) else { continue }
-                try remove(Document(trusted: bytes), record: record, from: collection)
+                do {
+                    try remove(Document(trusted: bytes), record: record, from: collection, of: index)
+                } catch is Unprepared where index > run.next {
+                    // The next share begins with this document.
+                    run.rest(before: index, waitsForCommit: true)
+                    return end(&run, counts: false)
+                }
             case .sessions:
                 guard let key = AdoptedSessions.key(collection.id, session: key), let bytes = document["r"]?.asBinary
                 else { throw QueryError(.badValue, "adopt: no session") }

@@ -29,19 +29,21 @@ extension Evaluator {
         var isMultikey = false
         for (position, record) in records.enumerated() {
             let isLong = EntryEstimate.isMore(than: options.entriesOfDocumentAtOnce, of: record.document, in: [index])
-            // A document with many entries begins a step.
+            // A document with many entries is a step of its own.
             var isEnough =
                 added.written.count >= step.entriesMax || added.byteCount >= IndexBuildStep.bytesMax
-                || isLong && position > 0
+                || isLong && position > 0 || !added.bulks.isEmpty
             var (own, isSpread) = (IndexChanges(), false)
             if !isEnough { isSpread = try addEntries(of: record, in: index, isLong: isLong, to: &own) }
             let entries = own.written
-            if hasTransactions {
+            if hasTransactions || !journals.isEmpty {
                 // An entry that is written now would outlast what a staged transaction does to it at an older version.
-                let unique = isChecked ? entries.map { Array(index.uniquePart(of: $0.key, record: record.key)) } : []
-                do { for key in [record.key] + unique { try lock(key, in: collection) } } catch is Locked
-                    where position > 0
-                { isEnough = true }
+                do {
+                    try lock(record.key, in: collection)
+                    for entry in entries where isChecked {
+                        try claim(index.uniquePart(of: entry.key, record: record.key), in: collection)
+                    }
+                } catch is Locked where position > 0 { isEnough = true }
             }
             if isEnough {
                 next = record.key
@@ -49,6 +51,10 @@ extension Evaluator {
                 break
             }
             isMultikey = isMultikey || isSpread
+            if isChecked {
+                let unique = own.bulks.map { UniqueBulk($0, in: index, record: record.key) }
+                try requireFree(unique, of: record.document, in: collection, 0)
+            }
             // Some of those may be there. To write them again is quicker than to look.
             added.bulks += own.bulks
             added.byteCount += own.byteCount

@@ -10,15 +10,22 @@ extension Evaluator {
         fileprivate var state: CappedOrder.State
         /// Those that make room, oldest first; documents are there only when they have index entries, or
         /// streams are to hear of them.
-        fileprivate var evicted: [(sequence: UInt64, record: [UInt8], size: Int, document: Document?)] = []
+        fileprivate var evicted: [Evicted] = []
+        /// The deletions of their index entries, where those are many.
+        fileprivate(set) var entries: IndexChanges?
     }
+
+    fileprivate typealias Evicted = (sequence: UInt64, record: [UInt8], size: Int, document: Document?)
 
     /// Documents that one insertion may push out. More are to go only after the limits were lowered; the insertions that
     /// follow see to the rest.
     private static let evictionsMax = 10_000
+    /// The same for the bytes of those that have to be read, and are held meanwhile.
+    private static let evictedBytesMax = 64 << 20
 
     /// - Throws: ``QueryError`` 2 when the document is larger than the collection may be.
-    func makeRoom(for document: Document, in collection: CollectionState) throws -> CappedInsertion? {
+    func makeRoom(for document: Document, in collection: CollectionState, of statement: Int) throws -> CappedInsertion?
+    {
         guard let limits = collection.cappedLimits else { return nil }
         guard document.byteCount <= limits.bytes else {
             throw QueryError(.badValue, "object to insert exceeds cappedMaxSize")
@@ -34,12 +41,14 @@ extension Evaluator {
             let lower = CappedOrder.orderKey(collection.id, state.first)
             let upper = CappedOrder.orderKey(collection.id, state.next)
             let cursor = try view.range(lower: lower[...], upper: upper[...])
-            while isOver(state), insertion.evicted.count < Self.evictionsMax, try cursor.next() {
+            var bytesLeft = Self.evictedBytesMax
+            while isOver(state), insertion.evicted.count < Self.evictionsMax, bytesLeft > 0, try cursor.next() {
                 let entry = try CappedOrder.Entry(decoding: cursor.value)
                 let record = entry.recordKey(collection.id)
                 var old: Document?
                 if !collection.indexes.isEmpty || isRecorded(collection) {
                     old = try view.get(record[...]).map { Document(trusted: $0) }
+                    bytesLeft -= Int(entry.size)
                 }
                 let sequence = CappedOrder.sequence(ofOrder: cursor.key)
                 insertion.evicted.append((sequence, record, Int(entry.size), old))
@@ -49,7 +58,34 @@ extension Evaluator {
             }
         }
         insertion.state = state
+        insertion.entries = try manyEntries(of: insertion.evicted, for: document, in: collection, of: statement)
         return insertion
+    }
+
+    /// Has another thread work out the entries of those that make room; nil where they are few.
+    private func manyEntries(
+        of evicted: [Evicted], for document: Document, in collection: CollectionState, of statement: Int
+    ) throws -> IndexChanges? {
+        let few = options.entriesOfDocumentAtOnce
+        guard isBounded, evicted.reduce(0, { $0 + $1.size }) > 4 * few else { return nil }
+        let indexes = collection.indexes.filter(\.isMaintained)
+        guard EntryEstimate.isMore(than: few, ofAll: evicted.lazy.compactMap(\.document), in: indexes) else {
+            return nil
+        }
+        if !hasWritten { try requireRoom() }
+        let known = try work(.evictions, on: document, of: statement, isLong: true) { [options] in
+            var changes = IndexChanges()
+            for index in indexes {
+                for old in evicted {
+                    _ = try changes.add(index, record: old.record, old: old.document, new: nil, options)
+                }
+            }
+            return (documents: evicted.map(\.document), changes: changes.inBulk)
+        } holds: {
+            $0.documents.elementsEqual(evicted) { isSame($0, $1.document) }
+        }
+        for bulk in known.changes.bulks { largeTables.keep(bulk.table) }
+        return known.changes
     }
 
     /// Gives a document that has been stored its place, and takes those away that made room for it.
@@ -59,10 +95,13 @@ extension Evaluator {
         for (sequence, record, size, document) in insertion.evicted {
             delete(CappedOrder.orderKey(collection.id, sequence))
             delete(CappedOrder.placeKey(collection.id, record: record[...]))
-            if let document {
+            if let document, insertion.entries == nil {
                 try write(nil, over: document, record: record, in: collection, of: nil)
             } else {
                 delete(record)
+                if isRecorded(collection) {
+                    add(record: try self.record(from: document, to: nil, by: nil, in: collection, of: nil))
+                }
             }
             count(collection, documents: -1, bytes: -size)
         }

@@ -67,9 +67,7 @@ extension Evaluator {
     /// Deletes a document and its index entries.
     ///
     /// - Parameter statement: its place in the request; nil when it cannot be put aside.
-    func remove(_ document: Document, record: [UInt8], from collection: CollectionState, of statement: Int? = nil)
-        throws
-    {
+    func remove(_ document: Document, record: [UInt8], from collection: CollectionState, of statement: Int?) throws {
         try lock(record, in: collection)
         let place = try place(of: record, in: collection)
         try write(nil, over: document, record: record, in: collection, of: statement)

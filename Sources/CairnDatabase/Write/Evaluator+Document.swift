@@ -7,18 +7,21 @@ extension Evaluator {
     ///
     /// - Parameters:
     ///   - new: nil deletes `old`.
+    ///   - others: entries of other documents, which are to go in the same log entry.
     ///   - statement: its place in the request; nil when it cannot be put aside.
     ///   - image: gives what the session is going to remember in the same log entry; may throw to prevent the write.
     @inline(__always)
     func write(
         _ new: Document?, over old: Document?, record key: [UInt8], in collection: CollectionState,
-        by update: Update? = nil, of statement: Int?, image: () throws -> Document? = { nil }
+        by update: Update? = nil, besides others: IndexChanges? = nil, of statement: Int?,
+        image: () throws -> Document? = { nil }
     ) throws {
-        let entries =
+        var entries =
             collection.indexes.isEmpty
             ? nil
             : try indexChanges(
                 collection, record: key, old: old, new: new, touched: update?.touchedPaths, of: statement)
+        if let others { entries?.add(others) }
         let change =
             isRecorded(collection) ? try record(from: old, to: new, by: update, in: collection, of: statement) : nil
         let image = try image()

@@ -88,8 +88,8 @@ extension Evaluator {
         if let validation {
             try work(.validation, on: document, of: index) { try validation.check(document, replacing: nil) }
         }
-        let room = try makeRoom(for: document, in: collection)
-        try write(document, over: nil, record: key, in: collection, of: index)
+        let room = try makeRoom(for: document, in: collection, of: index)
+        try write(document, over: nil, record: key, in: collection, besides: room?.entries, of: index)
         count(collection, documents: 1, bytes: document.byteCount)
         if let room { try append(document, record: key, room, to: collection) }
     }

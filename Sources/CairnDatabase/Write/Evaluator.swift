@@ -28,6 +28,8 @@ final class Evaluator {
     private var bypassesValidation = false
     /// Whether all of the request at hand goes into one log entry, without a pause.
     private(set) var isIndivisible = false
+    /// Whether it consists of statements, which can wait for room. What a node asks of itself comes one at a time.
+    private(set) var hasStatements = false
 
     var sessions: [SessionID: SessionRecord] = [:]
     var claims: [SessionID: WriteClaim] = [:]
@@ -44,6 +46,9 @@ final class Evaluator {
     var recent = RecentRecords()
     /// What spares the checks of unique indexes long walks.
     var crowded = CrowdedValues()
+    /// What brings the checks that other threads make of them up to date.
+    var journals = ValueJournals()
+    let largeTables: LargeTables
     /// How much there is of each collection that was written to.
     private(set) var totals: TotalsLedger
     var changes: ChangeQueue
@@ -52,8 +57,9 @@ final class Evaluator {
 
     init(
         term: UInt64, engine: Engine, catalog: Catalog, clock: VersionClock, options: GroupDatabaseOptions,
-        totals: TotalsLedger, transactions: TransactionTable
+        totals: TotalsLedger, transactions: TransactionTable, largeTables: LargeTables
     ) {
+        self.largeTables = largeTables
         self.transactions = transactions
         self.totals = totals
         proposals = ProposalQueue(longValueBytes: options.bytesCopiedAtOnce)
@@ -175,9 +181,14 @@ final class Evaluator {
     }
 
     func write(_ bulk: BulkEntries) {
-        precondition(transaction == nil, "a transaction takes index entries one by one")
         willWrite()
-        cost &+= bulk.batch.count
+        cost &+= bulk.count
+        if let transaction {
+            // Each table of its own makes all its later reads slower.
+            guard bulk.count <= 2 * options.entriesOfDocumentAtOnce else { return transaction.add(bulk) }
+            for entry in bulk.table.entries { transaction.set(entry.key, entry.value) }
+            return
+        }
         bytesWritten &+= bulk.batch.byteCount
         proposals.batch.append(sharing: bulk.batch)
         tip.add(bulk.table, position: openPosition)
@@ -324,6 +335,7 @@ final class Evaluator {
         share: WriteShare? = nil
     ) throws -> Evaluation {
         isIndivisible = request.isExchangeOfNames
+        hasStatements = request.operation.isStatement
         let (mode, prepared) = isIndivisible ? (.any, nil) : (mode, prepared)
         self.prepared = prepared
         defer { self.prepared = nil }

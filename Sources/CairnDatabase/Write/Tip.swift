@@ -51,16 +51,11 @@ final class Tip {
         frozenPositions.insert(position, at: 0)
     }
 
-    /// Whether a proposal behind `position` writes a key that begins with `prefix`.
-    func hasWrite(to prefix: [UInt8], behind position: TipPosition) -> Bool {
-        layers.tables.contains { table in
-            var cursor = table.cursor(atOrAfter: prefix[...])
-            while let entry = cursor.entry, entry.key.starts(with: prefix) {
-                if entry.position > position { return true }
-                cursor.next()
-            }
-            return false
-        }
+    /// The generations as they are now and will stay, for any thread to read.
+    func lend() -> Layers {
+        if !younger.isEmpty { freeze(exchange(&younger, with: TipTable()), youngerPosition) }
+        for table in frozen { table.sortIn() }
+        return Layers(youngest: TipTable(), frozen: frozen)
     }
 
     /// Forgets generations that the engine has by now.

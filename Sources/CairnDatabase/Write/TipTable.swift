@@ -146,6 +146,12 @@ final class TipTable {
         return Cursor(table: self, leaf: leaf, index: index)
     }
 
+    /// All entries, in order.
+    var entries: some Sequence<Entry> {
+        sortIn()
+        return leaves.lazy.flatMap { $0.entries }
+    }
+
     /// A cursor at the last entry before `key`.
     func cursor(before key: ArraySlice<UInt8>) -> Cursor {
         var cursor = cursor(atOrAfter: key)

@@ -34,7 +34,7 @@ extension WritePreparation {
         let view = ReadView(engine: engine, version: nil)
         let step = try IndexBuildStep(request, of: collection, in: view)
         var count = 0
-        for record in step.records where count < step.entriesMax {
+        for record in step.records where count < step.entriesMax && !hasManyEntries(record.document, in: index) {
             let (entries, _) = try index.entries(
                 of: record.document, record: record.key, bytesMax: options.indexEntryBytesMax)
             for entry in entries {

@@ -247,12 +247,17 @@ struct WritePreparation: Sendable {
         request.session != nil && request.isAboutMany(statement)
     }
 
+    /// Then they are checked on another thread, which reads for itself.
+    func hasManyEntries(_ document: Document, in index: IndexState) -> Bool {
+        EntryEstimate.isMore(than: options.entriesOfDocumentAtOnce, of: document, in: [index])
+    }
+
     private func readForInsertion(of document: Document, into collection: CollectionState) throws {
         guard let first = document.first, first.isNamed("_id"), Evaluator.canBeID(first.value) else { return }
         let record = collection.recordKey(id: first.value)
         _ = try engine.get(record)
         let view = ReadView(engine: engine, version: nil)
-        for index in collection.indexes where index.descriptor.isUnique {
+        for index in collection.indexes where index.descriptor.isUnique && !hasManyEntries(document, in: index) {
             let bytesMax = options.indexEntryBytesMax
             for entry in try index.entries(of: document, record: record, bytesMax: bytesMax).entries {
                 _ = try view.isEmpty(prefix: Array(index.uniquePart(of: entry.key, record: record)))

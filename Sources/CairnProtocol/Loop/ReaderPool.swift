@@ -17,6 +17,11 @@ public protocol ReaderPool: AnyObject {
     func runLookup<Outcome: Sendable>(
         _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void)
 
+    /// As ``runLong(_:then:)``, for what a write makes of one large document. That may take hundreds of megabytes, so
+    /// few run at a time; and other writes wait for it, so it does not wait behind queries.
+    func runLargeWrite<Outcome: Sendable>(
+        _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void)
+
     /// Whether the caller's loop has so much to read that the next query had better run here. To be asked once for each
     /// query.
     func takesOver() -> Bool
@@ -36,6 +41,12 @@ extension ReaderPool {
         _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
     ) {
         run(work, then: completion)
+    }
+
+    public func runLargeWrite<Outcome: Sendable>(
+        _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
+    ) {
+        runLong(work, then: completion)
     }
 
     public func takesOver() -> Bool { false }

@@ -45,6 +45,8 @@ final class NodeStorage: Sendable {
     private let readers: NIOThreadPool
     /// Where those go that are about one document.
     private let lookups: NIOThreadPool
+    /// Where large documents are changed. Their number bounds the memory of that.
+    private let largeWrites = NIOThreadPool(numberOfThreads: 3)
     /// Where queries put what does not fit into memory.
     let spill: SpillFolder
     private let logger: Logger
@@ -89,6 +91,7 @@ final class NodeStorage: Sendable {
         readers.start()
         lookups = NIOThreadPool(numberOfThreads: configuration.readerThreads)
         lookups.start()
+        largeWrites.start()
     }
 
     /// Opens the folder, or makes it.
@@ -174,7 +177,7 @@ final class NodeStorage: Sendable {
     func makeReaders(for loop: isolated NodeLoop) -> LoopReaderPool {
         LoopReaderPool(
             threads: readers, longThreads: loop.shared.longQueryThreads, lookupThreads: lookups,
-            eventLoop: loop.eventLoop, clock: loop.clock)
+            largeWriteThreads: largeWrites, eventLoop: loop.eventLoop, clock: loop.clock)
     }
 
     /// Opens the replica of a group, or makes it.
@@ -268,6 +271,7 @@ final class NodeStorage: Sendable {
         // Readers that are at work end by themselves; there is nothing to do about one that does not.
         try? await readers.shutdownGracefully()
         try? await lookups.shutdownGracefully()
+        try? await largeWrites.shutdownGracefully()
         writer.stop()
         lock.release()
     }

@@ -11,6 +11,8 @@ final class LoopReaderPool: ReaderPool {
     private let longThreads: NIOThreadPool
     /// For single documents, likewise.
     private let lookupThreads: NIOThreadPool
+    /// Those of `longThreads` where there are none.
+    private let largeWriteThreads: NIOThreadPool
     private let eventLoop: any EventLoop
     private let clock: LoopClock
     private let finished = FinishedReads()
@@ -23,11 +25,12 @@ final class LoopReaderPool: ReaderPool {
 
     init(
         threads: NIOThreadPool, longThreads: NIOThreadPool, lookupThreads: NIOThreadPool? = nil,
-        eventLoop: any EventLoop, clock: LoopClock
+        largeWriteThreads: NIOThreadPool? = nil, eventLoop: any EventLoop, clock: LoopClock
     ) {
         self.threads = threads
         self.longThreads = longThreads
         self.lookupThreads = lookupThreads ?? threads
+        self.largeWriteThreads = largeWriteThreads ?? longThreads
         self.eventLoop = eventLoop
         self.clock = clock
     }
@@ -91,8 +94,21 @@ final class LoopReaderPool: ReaderPool {
     func runLong<Outcome: Sendable>(
         _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
     ) {
+        runYielding(work, on: longThreads, then: completion)
+    }
+
+    func runLargeWrite<Outcome: Sendable>(
+        _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
+    ) {
+        runYielding(work, on: largeWriteThreads, then: completion)
+    }
+
+    private func runYielding<Outcome: Sendable>(
+        _ work: @escaping @Sendable () -> Outcome, on threads: NIOThreadPool,
+        then completion: @escaping (Outcome) -> Void
+    ) {
         let bound = NIOLoopBound((completion, clock), eventLoop: eventLoop)
-        longThreads.submit { [eventLoop] state in
+        threads.submit { [eventLoop] state in
             guard state == .active else { return }
             Self.yieldToOthers()
             let outcome = work()

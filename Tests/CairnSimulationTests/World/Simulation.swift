@@ -103,7 +103,7 @@ final class Simulation {
         if seed % 5 == 2, defects == Defects() {
             // Ordinary documents and entries go the ways of those that have megabytes.
             databaseOptions.bytesCopiedAtOnce = seed % 2 == 0 ? 40 : 200
-            databaseOptions.entriesOfDocumentAtOnce = 2
+            databaseOptions.entriesOfDocumentAtOnce = seed % 3 == 0 ? 2 : 0
             databaseOptions.writesAppliedAtOnce = 12
         }
         routerOptions.transactionNanoseconds = 600_000_000
