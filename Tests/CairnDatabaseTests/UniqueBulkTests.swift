@@ -145,6 +145,15 @@ import Testing
         try group.validate()
     }
 
+    @Test func aValueCountsOnceAmongTheLocksOfATransaction() throws {
+        let mark = try transaction()
+        for start in [0, 200, 0, 200] { #expect(try write(1, start..<start + 200, in: mark).run().reply?["n"] == 1) }
+        #expect(group.database.transactions(group.context).map(\.locks) == [403])
+        let refused = try write(2, 400..<600, in: mark).run()
+        guard case .failure(.error(let error))? = refused.answer else { throw DatabaseError(.malformed, "no error") }
+        #expect(error.code == .transactionTooLarge)
+    }
+
     @Test(arguments: [99, 100]) func anIndexIsBuiltOnlyOverValuesThatDiffer(start: Int) throws {
         try group.insert(["_id": 1, "v": 1, "w": values(0..<100)], ["_id": 2, "v": 2, "w": values(start..<200)])
         try group.addIndex(.on(2, ["w": 1], unique: true))
@@ -163,7 +172,7 @@ import Testing
         var successes = 0
         for round in 1...1_500 {
             let (id, start) = (Int(random.next() % 5), Int(random.next() % 120))
-            let drawn = start..<start + (random.oneIn(3) ? 1 : 20)
+            let drawn = start..<start + [1, 12, 20][Int(random.next() % 3)]
             let mark = random.oneIn(3) ? TransactionMark(.test(UInt64(id + 1), Int64(round))) : nil
             let (write, range) = underWay[id] ?? (write(id, drawn, in: mark), drawn)
             write.step()

@@ -51,10 +51,8 @@ extension Evaluator {
         let whole = begun.reading(notes)
         for (bulk, entry) in whole.suspects { try clear(entry, of: bulk) }
         guard !whole.isCutShort else { throw elsewhere(beginCheck(of: bulks, in: collection)) }
-        for bulk in bulks {
-            journals.note(.many(bulk), in: collection.id, except: whole.journal)
-            try lockChecked(bulk)
-        }
+        for bulk in bulks { journals.note(.many(bulk), in: collection.id, except: whole.journal) }
+        try lock(checked: whole)
     }
 
     private func beginCheck(of bulks: [UniqueBulk], in collection: CollectionState)

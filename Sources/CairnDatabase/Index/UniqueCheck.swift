@@ -33,7 +33,7 @@ struct UniqueCheck: Sendable {
         let engine: Engine
         let tip: Layers
         let applied: TipPosition
-        let locks: [[UInt8]: OpenTransaction]
+        let locks: Locks
         let transaction: OpenTransaction?
         let overlay: Overlay?
     }
@@ -43,6 +43,8 @@ struct UniqueCheck: Sendable {
     private let suspectsMax: Int
     private(set) var suspects: [Suspect] = []
     private(set) var notesRead = 0
+    /// For each bulk, the values that the write's transaction had not locked.
+    private(set) var unlockedCounts: [Int] = []
     /// Whether it has stopped, with more suspects than an evaluation has time for. The invariant does not hold then.
     var isCutShort: Bool { suspects.count > suspectsMax }
 
@@ -85,10 +87,15 @@ struct UniqueCheck: Sendable {
             if hasKey == true, cursor.compare(to: key[...]) == 0 { hasKey = try cursor.next() }
             return hasKey == true && ByteOrder.hasPrefix(cursor.key, value)
         }
+        var unlocked = 0
+        defer { unlockedCounts.append(unlocked) }
         for entry in bulk.entries.table.entries {
             guard !isCutShort else { return }
             let value = bulk.value(of: entry)
-            if try state.isContended(value) || entry.value != nil && isTaken(value, besides: entry.key) {
+            let holder = state.locks.isEmpty ? nil : state.locks[Array(value)]
+            if holder == nil || holder !== state.transaction { unlocked += 1 }
+            let isContended = try holder.map { $0 !== state.transaction } ?? state.hasChanged(value)
+            if try isContended || entry.value != nil && isTaken(value, besides: entry.key) {
                 suspects.append((bulk, entry))
             }
         }
@@ -96,9 +103,8 @@ struct UniqueCheck: Sendable {
 }
 
 extension UniqueCheck.State {
-    /// Whether ``Evaluator/lock(_:in:)`` may refuse the value.
-    fileprivate func isContended(_ value: ArraySlice<UInt8>) throws -> Bool {
-        if !locks.isEmpty, let holder = locks[Array(value)] { return holder !== transaction }
+    /// Whether the value was written after the transaction's snapshot.
+    fileprivate func hasChanged(_ value: ArraySlice<UInt8>) throws -> Bool {
         guard let snapshot = overlay?.snapshot else { return false }
         if tip.hasWrite(to: value, behind: applied) { return true }
         guard snapshot < engine.lastVersion else { return false }

@@ -22,7 +22,7 @@ extension Evaluator {
             return
         }
         guard transaction.fits(in: options.transactionBytesMax),
-            transaction.locks.count <= options.transactionLocksMax
+            transaction.lockCount <= options.transactionLocksMax
         else { throw GroupFailure.error(tooLarge) }
         guard holder !== transaction else { return }
         // One that is staged may yet be aborted, or commit below the snapshot: it may be the session's own last one.
@@ -30,17 +30,24 @@ extension Evaluator {
         if try hasChanged(key, since: transaction.snapshot), !options.defects.contains(.overlookConflicts) {
             throw WriteConflict(holder: nil)
         }
-        transactions.lock(key, for: transaction)
+        transactions.locks.take(key, for: transaction)
     }
 
-    /// Gives the transaction at hand values of which a ``UniqueCheck`` has shown that nobody else has locked or changed
-    /// them.
-    func lockChecked(_ bulk: UniqueBulk) throws {
+    /// Gives the transaction at hand the values of a check that has left no doubt.
+    func lock(checked check: UniqueCheck) throws {
         guard let transaction else { return }
-        for value in bulk.values {
-            guard transaction.locks.count <= options.transactionLocksMax else { throw GroupFailure.error(tooLarge) }
-            transactions.lock(Array(value), for: transaction)
+        for (bulk, new) in zip(check.bulks, check.unlockedCounts) {
+            // Each bulk makes all later looks for a lock slower.
+            if bulk.entries.count > 2 * options.entriesOfDocumentAtOnce {
+                transactions.locks.take(bulk, new: new, for: transaction)
+            } else {
+                for key in bulk.values.map(Array.init) where transactions.locks[key] == nil {
+                    transactions.locks.take(key, for: transaction)
+                }
+            }
         }
+        // As with single ones, the last may be one too many.
+        guard transaction.lockCount - 1 <= options.transactionLocksMax else { throw GroupFailure.error(tooLarge) }
     }
 
     var tooLarge: QueryError {

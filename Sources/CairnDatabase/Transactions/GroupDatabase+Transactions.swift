@@ -224,7 +224,7 @@ extension GroupDatabase {
     public func transactions(_ context: EvaluationContext) -> [TransactionStatus] {
         (evaluator?.transactions.those { _ in true } ?? []).map {
             TransactionStatus(
-                id: $0.id, isStaged: !$0.isOpen, locks: $0.locks.count, byteCount: $0.byteCount,
+                id: $0.id, isStaged: !$0.isOpen, locks: $0.lockCount, byteCount: $0.byteCount,
                 milliseconds: $0.isInherited ? nil : context.monotonicMilliseconds - $0.since,
                 namespaces: $0.collections.compactMap { catalog[$0]?.descriptor.namespace }.sorted())
         }

@@ -29,7 +29,9 @@ final class OpenTransaction {
     private(set) var totals: [CollectionID: CollectionTotals] = [:]
     /// What its statements did, so that a request that comes twice acts once.
     private(set) var sessions: [SessionID: SessionRecord] = [:]
+    /// Those that it has taken one by one, and how many more it has.
     var locks: [[UInt8]] = []
+    var bulkLockCount = 0
     /// Those that it has locked or read something of.
     var collections: Set<CollectionID> = []
     /// Empty unless it is serializable.
@@ -43,6 +45,7 @@ final class OpenTransaction {
     }
 
     var isOpen: Bool { record == nil }
+    var lockCount: Int { locks.count + bulkLockCount }
     var isInherited: Bool { workspace == 0 }
     var layers: Layers { Layers(youngest: youngest, frozen: frozen) }
 

@@ -2,8 +2,6 @@ import CairnStorage
 
 /// The transactions of which a leader holds something, and their locks.
 ///
-/// A lock is the key of a record, or the beginning that all entries of one value in a unique index have.
-///
 /// - Invariant: a transaction is here for as long as applied state has it staged, so that its locks hold until its
 ///   writes can be read.
 final class TransactionTable {
@@ -13,7 +11,7 @@ final class TransactionTable {
     private let engine: Engine
     private let largeTables: LargeTables
     private(set) var all: [SessionStamp: OpenTransaction] = [:]
-    private(set) var locks: [[UInt8]: OpenTransaction] = [:]
+    var locks = Locks()
     /// Staged ones that keep others from more than ``locks`` says: from what a serializable one has read, and from all
     /// collections of one whose locks were lost with a former leader.
     var guards: [OpenTransaction] = []
@@ -63,12 +61,6 @@ final class TransactionTable {
         return transaction
     }
 
-    func lock(_ key: [UInt8], for transaction: OpenTransaction) {
-        let holder = locks.updateValue(transaction, forKey: key)
-        assert(holder == nil || holder === transaction, "a lock was taken from its holder")
-        if holder == nil { transaction.locks.append(key) }
-    }
-
     /// Ends a transaction here for good, whether there is anything of it or not.
     func close(_ id: SessionStamp) {
         if let transaction = all[id] { remove(transaction) }
@@ -79,7 +71,7 @@ final class TransactionTable {
     /// Lets go of all that it holds. It may be opened anew.
     func remove(_ transaction: OpenTransaction) {
         all[transaction.id] = nil
-        for key in transaction.locks { locks[key] = nil }
+        locks.release(transaction)
         transaction.layers.tables.forEach(largeTables.keep)
         guards.removeAll { $0 === transaction }
         byteCount -= transaction.byteCount
@@ -92,8 +84,7 @@ final class TransactionTable {
     /// Traps unless the invariant holds, and every lock has its one holder. O(locks).
     func checkInvariants() {
         precondition(staged.pending.keys.allSatisfy { all[$0]?.isOpen == false }, "a staged transaction has no locks")
-        precondition(locks.count == all.values.reduce(0) { $0 + $1.locks.count }, "locks are miscounted")
-        precondition(locks.values.allSatisfy { all[$0.id] === $0 }, "a lock has outlived its transaction")
+        locks.checkInvariants(of: all)
         precondition(byteCount == all.values.reduce(0) { $0 + $1.byteCount }, "\(byteCount) bytes are miscounted")
     }
 }

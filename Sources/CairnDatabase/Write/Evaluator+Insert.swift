@@ -13,12 +13,12 @@ extension Evaluator {
             let ahead = statementsAhead(changing: 1 + collection.indexes.count)
             keys.reserveCapacity(min(request.documents.count - first, ahead))
             for document in request.documents[first...].prefix(ahead) {
-                keys.append(try recordKeyForInsertion(of: document, into: collection))
+                keys.append(try collection.recordKeyForInsertion(of: document))
             }
             if first == 0, !collection.owned.isAll {
                 // All or none of a request meets this group's slots, so that a stale sender repeats the whole of it.
                 for document in request.documents.dropFirst(ahead) {
-                    _ = try recordKeyForInsertion(of: document, into: collection)
+                    _ = try collection.recordKeyForInsertion(of: document)
                 }
             }
         }
@@ -33,7 +33,7 @@ extension Evaluator {
                 let place = index - first
                 let key =
                     try (place < keys.count ? keys[place] : nil)
-                    ?? recordKeyForInsertion(of: document, into: collection)
+                    ?? collection.recordKeyForInsertion(of: document)
                 guard let key else { throw Self.badID(document) }
                 try requireRoom(for: document)
                 try insert(
@@ -44,20 +44,6 @@ extension Evaluator {
             }
         }
         return end(&run, counts: false)
-    }
-
-    /// The key of a new document's record; nil when its `_id` cannot be one, which is the statement's affair.
-    ///
-    /// - Throws: ``GroupFailure/staleEpoch(current:)`` when its slot is another group's.
-    func recordKeyForInsertion(of document: Document, into collection: CollectionState) throws -> [UInt8]? {
-        guard let first = document.first, first.isNamed("_id") else { return nil }
-        let id = first.value
-        guard Self.canBeID(id) else { return nil }
-        var key: [UInt8] = []
-        key.reserveCapacity(40)
-        let slot = collection.makeRecordKey(id: id, in: &key)
-        guard collection.owned.contains(slot) else { throw GroupFailure.staleEpoch(current: collection.epoch) }
-        return key
     }
 
     /// In mode `cacheOnly`, asks the engine for all keys of a request before the first is written.
@@ -127,5 +113,21 @@ extension Evaluator {
     static func tooLarge(_ document: Document) -> QueryError {
         QueryError(
             .bsonObjectTooLarge, "object to insert too large. size in bytes: \(document.byteCount), max size: 16777216")
+    }
+}
+
+extension CollectionState {
+    /// The key of a new document's record; nil when its `_id` cannot be one, which is the statement's affair.
+    ///
+    /// - Throws: ``GroupFailure/staleEpoch(current:)`` when its slot is another group's.
+    func recordKeyForInsertion(of document: Document) throws -> [UInt8]? {
+        guard let first = document.first, first.isNamed("_id") else { return nil }
+        let id = first.value
+        guard Evaluator.canBeID(id) else { return nil }
+        var key: [UInt8] = []
+        key.reserveCapacity(40)
+        let slot = makeRecordKey(id: id, in: &key)
+        guard owned.contains(slot) else { throw GroupFailure.staleEpoch(current: epoch) }
+        return key
     }
 }

@@ -183,18 +183,19 @@ extension Evaluator {
     ) throws -> Document {
         let seconds = UInt32(truncatingIfNeeded: context.nowMilliseconds / 1_000)
         let (id, validation) = (objectIDs.next(seconds: seconds), validation(of: collection))
-        let isLong = statement.byteCount >= options.bytesCopiedAtOnce
-        let document = try work(.upsert, on: Document(), of: index, isLong: isLong) {
+        // What the filter asks for goes into the document, too.
+        let isLong = statement.byteCount + statement.find.filter.byteCount >= options.bytesCopiedAtOnce
+        let (document, key) = try work(.upsert, on: Document(), of: index, isLong: isLong) {
             let document = try (statement.supplied ?? statement.update).upsertDocument(
                 filter: statement.supplied == nil ? statement.filter : .all, newID: .objectID(id))
             try validation?.check(document, replacing: nil)
-            return document
+            guard let key = try collection.recordKeyForInsertion(of: document) else { throw Self.badID(document) }
+            return (document, key)
         }
-        guard let key = try recordKeyForInsertion(of: document, into: collection) else { throw Self.badID(document) }
         do {
             try insert(document, at: index, record: key, into: collection, validation: nil)
         } catch let need as Unprepared {
-            throw need.keeping(document, of: .upsert, on: Document())
+            throw need.keeping((document, key), of: .upsert, on: Document())
         }
         return document
     }
