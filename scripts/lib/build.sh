@@ -1,10 +1,11 @@
 # Sourced by the scripts: how the executable is built.
 
 # build_product PRODUCT ROOT SCRATCH CONFIGURATION: builds one product. A release brings Swift's libraries with it: it runs
-# where no Swift is installed, and calls into them cost less.
+# where no Swift is installed, and calls into them cost less. Its packages leave the check of exclusive access to the
+# compiler, as Package.swift has Cairn's own modules do; at run time, SwiftNIO pays for it with every request.
 build_product() {
     local flags=()
-    [ "$4" != release ] || flags+=(--static-swift-stdlib)
+    [ "$4" != release ] || flags+=(--static-swift-stdlib -Xswiftc -enforce-exclusivity=unchecked)
     swift build --package-path "$2" --scratch-path "$3" -c "$4" --product "$1" ${flags[@]+"${flags[@]}"}
 }
 
