@@ -59,6 +59,20 @@ struct CrudTests {
         #expect(cluster.commandsBegun == 3, "any group may have it")
     }
 
+    @Test func oneDocumentInTheBodyTakesTheShortWayIfItHasItsID() async throws {
+        _ = try await insertOne(["_id": 0])
+        #expect(try await cluster.ok(["insert": "things", "documents": [["a": 1, "_id": 7]]])["n"] == 1)
+        #expect(cluster.commandsBegun == 1)
+        #expect(try await cluster.ok(["insert": "things", "documents": [["a": 2]]])["n"] == 1)
+        #expect(try await cluster.ok(["insert": "things", "documents": [["_id": 8], ["_id": 9]]])["n"] == 2)
+        #expect(cluster.commandsBegun == 1)
+        for wrong in [[["_id": 7]], [["_id": [1]]], [1], []] as [Value] {
+            let long = try await cluster.run(["insert": "things", "documents": wrong, "maxTimeMS": 60_000])
+            #expect(try await cluster.run(["insert": "things", "documents": wrong]) == long && long["n"] != 1)
+        }
+        #expect(try await cluster.all("things", filter: ["_id": 7]) == [["_id": 7, "a": 1]])
+    }
+
     @Test func whatIsReadOrChangedByItsIDTakesTheShortWay() async throws {
         for id in 0..<20 { _ = try await insertOne(["_id": .int32(Int32(id)), "a": 1]) }
         let before = cluster.commandsBegun

@@ -61,19 +61,20 @@ extension Router {
     }
 
     private func beginInsert(_ command: ClientCommand, _ completion: @escaping (SingleOutcome) -> Void) -> Bool {
-        guard command.sequences.count == 1, command.sequences[0].name == "documents",
-            command.sequences[0].documents.count == 1,
-            let arguments = SingleArguments(command), arguments.statement == nil,
+        // A large one in the body is given more time on the long way.
+        let isInBody = command.sequences.isEmpty && command.body.byteCount < GroupRequest.largeDocumentBytes
+        let inSequence = command.onlyStatement(in: "documents")
+        guard isInBody || inSequence != nil, let arguments = SingleArguments(command),
+            isInBody || arguments.statement == nil, let given = inSequence ?? arguments.statement,
             let (_, descriptor) = collection(arguments.collection, ofSimple: command),
-            command.sequences[0].documents[0].byteCount <= Router.documentBytesMax,
-            command.unreadable.isEmpty,
-            let (document, id, _) = try? withID(
-                command.sequences[0].documents[0].checkedForInsertion(at: insertionTime(of: 0)))
+            given.byteCount <= Router.documentBytesMax, command.unreadable.isEmpty,
+            !isInBody || given.contains("_id"),
+            let (document, id, _) = try? withID(given.checkedForInsertion(at: insertionTime(of: 0)))
         else { return false }
-        // The same document under the same number, should it have to be sent again: an earlier try may have been
-        // carried out.
+        // The same `_id` under the same number, should it have to be sent again: an earlier try may have been carried
+        // out.
         var again = command
-        again.sequences[0].documents[0] = document
+        if !isInBody { again.sequences[0].documents[0] = document }
         startWrite(again, .insert, document, on: id, of: descriptor, completion)
         return true
     }
@@ -281,7 +282,7 @@ private struct SingleArguments {
     let projection: Document?
     /// Whether a find has a sort, a hint or documents to skip.
     let hasOrder: Bool
-    /// The only element of the array that an update's statements may be in.
+    /// The only element of the array that a write's statements may be in.
     let statement: Document?
 
     /// Nil when there is another field, or one with a value that a client does not usually send.
@@ -311,8 +312,9 @@ private struct SingleArguments {
                 guard case .document(let document) = element.value else { return nil }
                 projection = document.isEmpty ? nil : document
             case "sort" where isFind, "skip" where isFind, "hint" where isFind: hasOrder = true
-            case "updates" where command.name == "update":
-                guard case .array(let array) = element.value, array.count == 1, case .document(let only)? = array[0]
+            case "updates" where command.name == "update", "documents" where command.name == "insert":
+                guard statement == nil, case .array(let array) = element.value, array.count == 1,
+                    case .document(let only)? = array[0]
                 else { return nil }
                 statement = only
             case "autocommit", "startTransaction", "readConcern":
