@@ -681,6 +681,37 @@ def test_a_query_over_several_groups_does_not_wait_for_a_heartbeat_after_a_write
     in_time(written - quiet < (0.001 if STRICT else 0.010), f"{(written - quiet) * 1e3:.1f} ms more after a write")
 
 
+def test_F04_changes_of_a_long_unique_array_happen_once_though_leaders_are_killed(beside, db):
+    """Most of their time goes to other threads, which work out, check, pack and unpack the entries."""
+    count, done, is_over = 60_000, [], threading.Event()
+    db.lists.create_index("values", unique=True)
+    db.lists.insert_one({"_id": 1, "turns": 0})
+    home = int(beside.client.config.databases.find_one({"_id": "much"})["primary"][1:])
+    beside.is_settled = False
+
+    def change():
+        while not is_over.is_set():
+            values = list(range(len(done) * count, (len(done) + 1) * count))
+            db.lists.update_one({"_id": 1}, {"$set": {"values": values}, "$inc": {"turns": 1}})
+            done.append(values[0])
+
+    for delay in (0.1, 0.5):
+        victim = beside.cluster.leaders()[home]
+        is_over.clear()
+        with ThreadPoolExecutor(1) as pool:
+            changes = pool.submit(change)
+            time.sleep(delay)
+            try:
+                beside.cluster.run("kill", victim)
+            finally:
+                is_over.set()
+            changes.result()
+        beside.cluster.run("start", victim)
+        beside.cluster.wait_for_leaders()
+    assert db.lists.find_one({"values": done[-1]})["turns"] == len(done)
+    assert db.command("validate", "lists")["valid"]
+
+
 def test_F01_a_bulk_write_whose_leader_is_killed_happens_once(beside, db):
     """The last one here: leaders change."""
     fill(db.documents, STATEMENTS)
