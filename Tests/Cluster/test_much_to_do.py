@@ -30,7 +30,12 @@ import pytest
 from bson import Binary, Int64
 from conftest import STRICT, raw_command
 from pymongo import DeleteOne, IndexModel, InsertOne, MongoClient, UpdateOne
-from pymongo.errors import BulkWriteError, DuplicateKeyError, OperationFailure, PyMongoError
+from pymongo.errors import (
+    BulkWriteError,
+    DuplicateKeyError,
+    OperationFailure,
+    PyMongoError,
+)
 from timing import in_time
 
 FULL = os.environ.get("CAIRN_FULL") == "1"

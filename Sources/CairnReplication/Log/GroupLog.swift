@@ -37,8 +37,9 @@ public final class GroupLog: RaftLogStorage {
     private var cacheBytes = 0
     /// Entries above this are about to be asked for; nil while nobody has said how far they are applied.
     private var appliedIndex: LogIndex?
-    /// How many times its size the cache may have for their sake: room for two of the largest documents.
-    private static let unappliedFactor = 10
+    /// How many times its size the cache may have for their sake: room for the largest entry, of 64 MiB, and those
+    /// behind it. Else every replica would read it back from the disk, on its loop.
+    private static let unappliedFactor = 20
 
     init(log: SharedLog, group: GroupID, records: GroupRecords, cacheBytesMax: Int) {
         self.log = log

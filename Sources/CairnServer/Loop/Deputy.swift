@@ -4,7 +4,8 @@ import NIOCore
 import NIOPosix
 import Synchronization
 
-/// Speaks for a node while one of its loops is held, from a thread and over connections of its own.
+/// Speaks for a node while one of its loops is held, or heartbeats wait behind ``LongFrames``, from a thread and over
+/// connections of its own.
 ///
 /// Slices bound a loop's work, not its time: it may wait for a page, for the allocator or for a file. Peers would take
 /// that for the end of the node, and an election makes everybody wait longer than the loop would have. A process that
@@ -20,7 +21,8 @@ final class Deputy: Sendable {
         eventLoop.scheduleRepeatedTask(initialDelay: interval, delay: interval) { [eventLoop] _ in
             // A loop ticks twice in that time.
             let overdue = LoopClock.monotonicNanoseconds - UInt64(interval.nanoseconds)
-            guard loops.contains(where: { $0.tickedAt.load(ordering: .relaxed) < overdue }) else { return }
+            let isHeld = loops.contains { $0.tickedAt.load(ordering: .relaxed) < overdue }
+            guard isHeld || LongFrames.haveMoved(since: overdue) else { return }
             let connections = peers.deputyConnections()
             let transport = NodeTransport(eventLoop: eventLoop)
             transport.use((raft: connections, bulk: [:]))

@@ -72,6 +72,7 @@ final class LinkFrameHandler: ChannelInboundHandler {
     ///
     /// - Returns: the frame, once it is whole.
     private func gather(_ bytes: inout ByteBuffer) -> LinkFrame? {
+        LongFrames.notePiece()
         let count = min(missing, bytes.readableBytes)
         gathered.append(contentsOf: bytes.readableBytesView.prefix(count))
         bytes.moveReaderIndex(forwardBy: count)

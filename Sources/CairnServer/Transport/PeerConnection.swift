@@ -351,6 +351,7 @@ actor PeerConnection {
     /// - Parameter end: of its share of this turn. One piece a turn would keep heartbeats waiting on a busy loop.
     private func writePiece(to channel: any Channel, until end: NIODeadline = .now() + .milliseconds(1)) {
         guard channel === self.channel else { return }
+        LongFrames.notePiece()
         var buffer = channel.allocator.buffer(capacity: Self.pieceBytes)
         while buffer.readableBytes < Self.pieceBytes, let next = pieces.popFirst() {
             let taken = buffer.writeBytes(next.prefix(Self.pieceBytes - buffer.readableBytes))

@@ -300,6 +300,20 @@ import Testing
         #expect(try all(open().open(GroupID(1))) == whole)
     }
 
+    @Test func F02_theLargestEntryIsNotReadBackToBeApplied() throws {
+        // Both at a thousandth of their size.
+        var options = LogWorkload.options()
+        options.cacheBytesPerGroup = SharedLogOptions().cacheBytesPerGroup >> 10
+        let log = try open(options)
+        let group = log.open(GroupID(1))
+        group.applied(through: LogIndex(0))
+        let written = entries(1...1, term: 1, size: 64 << 10)
+        try commit(log, group) { group.append(written, to: &$0) }
+        let (given, found) = (written[0].payload, try all(group)[0].payload)
+        let isTheSameMemory = given.span.isIdentical(to: found.span)
+        #expect(isTheSameMemory)
+    }
+
     @Test func F12_anAppendWaitsForOneOldSegmentAndTheOthersGoLater() throws {
         var options = LogWorkload.options()
         options.segmentsReclaimedAtOnce = 1
