@@ -20,7 +20,14 @@ package final class Monitor<State>: @unchecked Sendable {
 
     package init(_ state: State) {
         self.state = state
-        unsafe pthread_mutex_init(mutex, nil)
+        var kind = pthread_mutexattr_t()
+        unsafe pthread_mutexattr_init(&kind)
+        #if canImport(Glibc)
+            // It spins for a moment before it sleeps. Most holders are done sooner than a system call is.
+            unsafe pthread_mutexattr_settype(&kind, Int32(PTHREAD_MUTEX_ADAPTIVE_NP))
+        #endif
+        unsafe pthread_mutex_init(mutex, &kind)
+        unsafe pthread_mutexattr_destroy(&kind)
         #if canImport(Darwin)
             unsafe pthread_cond_init(condition, nil)
         #else
