@@ -134,18 +134,22 @@ extension GroupDatabase {
         _ mode: ReadMode
     ) throws -> GroupReply? {
         // Most others are told from it by this alone.
-        guard ReadBody(request.body).filter?.first?.isNamed("_id") == true else { return nil }
-        let arguments = try FindArguments(request.body)
-        guard arguments.sort == nil, arguments.projection == nil, arguments.skip == 0, arguments.hint == nil,
-            arguments.batchSize != 0, ReadBody(request.body).tail == nil, !arguments.returnsKey,
-            !arguments.showsRecordID, let condition = arguments.filter.first, condition.isNamed("_id"),
-            condition.bytes.count + 5 == arguments.filter.byteCount
+        guard let filter = ReadBody(request.body).filter, let condition = filter.first, condition.isNamed("_id"),
+            condition.bytes.count + 5 == filter.byteCount
         else { return nil }
+        var isCollated = collection.collation != nil
+        // A router that has seen what kind of question it is sends the filter alone.
+        if request.body.count > 1 {
+            let arguments = try FindArguments(request.body)
+            guard arguments.sort == nil, arguments.projection == nil, arguments.skip == 0, arguments.hint == nil,
+                arguments.batchSize != 0, ReadBody(request.body).tail == nil, !arguments.returnsKey,
+                !arguments.showsRecordID, arguments.filter == filter
+            else { return nil }
+            isCollated = arguments.collation(in: collection) != nil
+        }
         let id = condition.value
         // Under a collation a string means all that are equal to it.
-        guard KeySpace.isPlainID(id), id.asString == nil || arguments.collation(in: collection) == nil else {
-            return nil
-        }
+        guard KeySpace.isPlainID(id), id.asString == nil || !isCollated else { return nil }
         let slot = collection.makeRecordKey(id: id, in: &keyScratch)
         let body = CursorReply(cursor: 0, version: version ?? engine.lastVersion).document
         guard collection.owned.contains(slot) else { return GroupReply(body: body) }

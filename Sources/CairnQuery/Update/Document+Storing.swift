@@ -8,21 +8,13 @@ extension Document {
     /// - Parameter now: what a `Timestamp(0, 0)` becomes; nil keeps it.
     /// - Throws: code 2 for several `_id`s, 15 for too many levels.
     public func checkedForInsertion(at now: @autoclosure () -> Timestamp?) throws(QueryError) -> Document {
-        var (ids, hasTimestamp, hasLevels) = (0, false, false)
-        for element in self {
-            if element.isNamed("_id") { ids += 1 }
-            switch element.type {
-            case .timestamp: hasTimestamp = true
-            case .document, .array: hasLevels = true
-            default: break
-            }
-        }
-        guard ids <= 1 else { throw Self.severalIDs }
-        if hasLevels, exceedsDepth(Update.depthMax) {
+        let outline = outline
+        guard outline.idCount <= 1 else { throw Self.severalIDs }
+        if outline.hasLevels, exceedsDepth(Update.depthMax) {
             throw QueryError(
                 .overflow, "cannot insert document because it exceeds \(Update.depthMax) levels of nesting")
         }
-        guard hasTimestamp, let time = now() else { return self }
+        guard outline.hasTimestamp, let time = now() else { return self }
         return fillingEmptyTimestamps(with: time)
     }
 

@@ -73,8 +73,9 @@ enum GroupCallCommand {
     }
 
     private static func encode(_ answer: GroupAnswer, to request: ClientRequest, numbered number: Int32) -> [UInt8] {
-        var reply = DocumentBuilder()
-        reply.append("answer", .binary(Binary(answer.encoded()[...])))
+        let bytes = answer.encoded()
+        var reply = DocumentBuilder(capacity: bytes.count + 64)
+        reply.append("answer", .binary(Binary(bytes[...])))
         reply.append("ok", .double(1))
         return request.envelope.encode(reply.finish(), requestID: number)
     }

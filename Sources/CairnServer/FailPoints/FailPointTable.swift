@@ -41,11 +41,12 @@ final class FailPointTable: Sendable {
     }
 
     /// What is to happen to a command; nil when nothing is.
-    func plan(for names: @autoclosure () -> [String], applicationName: String?, namespace: String?)
-        -> CommandFailurePlan?
-    {
+    func plan(
+        for names: @autoclosure () -> [String], applicationName: @autoclosure () -> String?,
+        namespace: @autoclosure () -> String?
+    ) -> CommandFailurePlan? {
         guard isOn.load(ordering: .relaxed) else { return nil }
-        let names = names()
+        let (names, applicationName, namespace) = (names(), applicationName(), namespace())
         return failCommand.withLock { entry in
             guard let plan = entry.plan,
                 plan.concerns(names, applicationName: applicationName, namespace: namespace),
