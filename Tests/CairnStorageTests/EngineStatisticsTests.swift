@@ -56,6 +56,23 @@ import Testing
         try engine.close()
     }
 
+    @Test func F02_aSmallValueIsReadWithoutItsLargeNeighbour() throws {
+        let engine = try open { $0.blockCache = BlockCache(capacityBytes: 64 << 20) }
+        let large = [UInt8](repeating: 2, count: 200_000)
+        var batch = WriteBatch()
+        batch.put([1], [1])
+        batch.put([2], large)
+        batch.put([3], [3])
+        try engine.write(batch)
+        try engine.flush()
+        #expect(try engine.get([1]) == [1])
+        #expect(try engine.get([3]) == [3])
+        #expect(engine.statistics.cacheBytes < large.count)
+        #expect(try engine.get([2]) == large[...])
+        #expect(engine.statistics.cacheBytes > large.count)
+        try engine.close()
+    }
+
     @Test func aLookupCountsTheTablesItAsksAndTheBlocksItReads() throws {
         let engine = try open()
         try put(stride(from: 0, to: 200, by: 2), in: engine)

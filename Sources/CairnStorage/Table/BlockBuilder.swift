@@ -43,7 +43,7 @@ struct BlockBuilder {
             Varint.append(UInt64(suffix.count), to: &bytes)
             Varint.append(UInt64(value.count), to: &bytes)
         }
-        // A large value is mostly alone in its block: room for it and what follows it, not for twice as much.
+        // A large value is alone in its block: room for it and what follows it, not for twice as much.
         if value.count >= Self.largeBytes {
             bytes.reserveCapacity(bytes.count + suffix.count + value.count + value.count / 8)
         }

@@ -81,6 +81,8 @@ struct TableBuilder {
     mutating func add(
         _ key: BorrowedBytes, _ version: UInt64, _ kind: EntryKind, _ value: BorrowedBytes, isSuperseded: Bool
     ) throws(FileError) -> UInt64 {
+        // Whoever asks for a small value is not to read a large one with it.
+        if value.count >= BlockBuilder.largeBytes, !block.isEmpty { try finishBlock() }
         if let handle = pendingHandle {
             addToIndex(handle, next: key)
             pendingHandle = nil
