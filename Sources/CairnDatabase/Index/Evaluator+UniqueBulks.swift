@@ -6,7 +6,7 @@ extension Evaluator {
     /// How often other threads work for one check. Mostly once; twice where the journal has grown long.
     private static let checkRoundsMax = 12
 
-    /// Does for many values what ``claim(_:in:)`` and ``isTaken(_:_:record:for:)`` do for one.
+    /// Does for many values what ``claim(_:in:except:)`` and ``isTaken(_:_:record:for:)`` do for one.
     ///
     /// - Precondition: the document's record is locked, so no transaction guards the whole collection.
     /// - Throws: as those; error 11000.

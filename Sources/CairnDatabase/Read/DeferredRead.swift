@@ -75,12 +75,12 @@ public struct DeferredRead: Sendable {
         if case .preparation(let preparation) = work { preparation.known.holdsRoom } else { false }
     }
 
-    /// Whether it is for that write, or works out many index entries for any.
+    /// Whether it is for that write, or works out or checks many index entries for any.
     package var isForLargeWrite: Bool {
         guard case .preparation(let preparation) = work, case .statement(let need) = preparation.purpose else {
             return false
         }
-        return holdsRoom || need.work?.kind == .entries
+        return holdsRoom || need.work?.kind == .entries || need.work?.kind == .uniqueness
     }
 
     /// What ends the work before its time; nil for work that is short.

@@ -13,6 +13,15 @@ extension Evaluator {
         fileprivate var evicted: [Evicted] = []
         /// The deletions of their index entries, where those are many.
         fileprivate(set) var entries: IndexChanges?
+
+        /// Leaves those from a place on to the next insertions.
+        fileprivate mutating func spare(from place: Int) {
+            while evicted.count > place, let spared = evicted.popLast() {
+                state.first = spared.sequence
+                state.count += 1
+                state.bytes += UInt64(spared.size)
+            }
+        }
     }
 
     fileprivate typealias Evicted = (sequence: UInt64, record: [UInt8], size: Int, document: Document?)
@@ -22,6 +31,8 @@ extension Evaluator {
     private static let evictionsMax = 10_000
     /// The same for the bytes of those that have to be read, and are held meanwhile.
     private static let evictedBytesMax = 64 << 20
+    /// The same for their index entries, which go in the insertion's log entry.
+    private static let evictedEntryBytesMax = 32 << 20
 
     /// - Throws: ``QueryError`` 2 when the document is larger than the collection may be.
     func makeRoom(for document: Document, in collection: CollectionState, of statement: Int) throws -> CappedInsertion?
@@ -58,14 +69,19 @@ extension Evaluator {
             }
         }
         insertion.state = state
-        insertion.entries = try manyEntries(of: insertion.evicted, for: document, in: collection, of: statement)
+        if let (count, entries) = try manyEntries(of: insertion.evicted, for: document, in: collection, of: statement) {
+            insertion.entries = entries
+            insertion.spare(from: count)
+        }
         return insertion
     }
 
-    /// Has another thread work out the entries of those that make room; nil where they are few.
+    /// Has another thread work out the entries of those that make room.
+    ///
+    /// - Returns: how many of them go now, and their entries; nil where the entries are few.
     private func manyEntries(
         of evicted: [Evicted], for document: Document, in collection: CollectionState, of statement: Int
-    ) throws -> IndexChanges? {
+    ) throws -> (count: Int, entries: IndexChanges)? {
         let few = options.entriesOfDocumentAtOnce
         guard isBounded, evicted.reduce(0, { $0 + $1.size }) > 4 * few else { return nil }
         let indexes = collection.indexes.filter(\.isMaintained)
@@ -74,18 +90,21 @@ extension Evaluator {
         }
         if !hasWritten { try requireRoom() }
         let known = try work(.evictions, on: document, of: statement, isLong: true) { [options] in
-            var changes = IndexChanges()
-            for index in indexes {
-                for old in evicted {
+            var (changes, count, freed) = (IndexChanges(), 0, 0)
+            for old in evicted {
+                // It always makes room for itself, so a collection that is within its limits stays so.
+                guard freed < document.byteCount || changes.byteCount < Self.evictedEntryBytesMax else { break }
+                for index in indexes {
                     _ = try changes.add(index, record: old.record, old: old.document, new: nil, options)
                 }
+                (count, freed) = (count + 1, freed + old.size)
             }
-            return (documents: evicted.map(\.document), changes: changes.inBulk)
+            return (documents: evicted.map(\.document), count: count, changes: changes.inBulk)
         } holds: {
             $0.documents.elementsEqual(evicted) { isSame($0, $1.document) }
         }
         for bulk in known.changes.bulks { largeTables.keep(bulk.table) }
-        return known.changes
+        return (known.count, known.changes)
     }
 
     /// Gives a document that has been stored its place, and takes those away that made room for it.

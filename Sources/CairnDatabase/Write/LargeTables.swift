@@ -1,12 +1,12 @@
 import Synchronization
 
 /// Keeps tables of many entries alive until nobody else has them, so that another thread can free them: each entry has
-/// memory of its own, and a million take a tenth of a second.
+/// memory of its own.
 final class LargeTables {
     /// Safety (`@unchecked Sendable`): nobody else has these tables.
     private struct Unused: @unchecked Sendable { var tables: [TipTable] = [] }
 
-    /// Fewer are freed in a millisecond.
+    /// Fewer are freed on the loop.
     private static let entriesMin = 5_000
     /// For a host that never asks for ``takeFreeing()``: it frees the oldest where it stands.
     private static let entriesMax = 4_000_000
