@@ -234,6 +234,15 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "largest_documents: writes documents of 8 to 16 MiB, which may hold a loop")
 
 
+# One of these that began last would keep its lane at work for minutes after the others have ended.
+LONGEST_FILES = ("test_suites", "test_hostile_queries", "test_faults_rig", "test_much_to_do", "test_faults_defects")
+
+
+def pytest_collection_modifyitems(items):
+    places = {name: place for place, name in enumerate(LONGEST_FILES)}
+    items.sort(key=lambda item: places.get(item.path.stem, len(places)))
+
+
 def pytest_terminal_summary(terminalreporter):
     """Names what held a node for too short a time to fail its test, and the files that took longest."""
     seconds = collections.Counter()
