@@ -33,7 +33,7 @@ extension DataGroup {
         // The log may have refused an entry while nothing was under way whose end could be waited for.
         beginTermIfReady()
         repeat {
-            deliver()
+            deliverSome()
             releaseHeld()
             runReads()
             if database.hasEndedTransactions { for id in database.takeEndedTransactions() { room.wake(after: id) } }
@@ -91,17 +91,23 @@ extension DataGroup {
         deliver()
     }
 
+    /// Gives all answers, for a replica that gets no flush any more.
     func deliver() {
-        while !deliveries.isEmpty {
-            let batch = deliveries
-            deliveries = []
-            for delivery in batch { delivery() }
+        while let delivery = deliveries.popFirst() { delivery() }
+    }
+
+    private func deliverSome() {
+        guard !deliveries.isEmpty else { return }
+        let began = clock.nanoseconds
+        while let delivery = deliveries.popFirst() {
+            delivery()
+            guard hasTime(since: began) else { return }
         }
     }
 
     private func releaseHeld() {
-        guard database.isLeading else { return }
-        let applied = database.appliedPosition
+        guard database.isLeading, room.hasHeld(through: database.appliedPosition) else { return }
+        let (applied, began) = (database.appliedPosition, clock.nanoseconds)
         while let first = room.nextHeld(through: applied) {
             if let answer = first.answer {
                 settle(first.waiting, answer, wrote: first.wrote)
@@ -110,7 +116,7 @@ extension DataGroup {
                 room.seat(first.waiting, until: .turn)
             }
             // A completion may have ended the term through a call of its own.
-            guard database.isLeading else { return }
+            guard database.isLeading, hasTime(since: began) else { return }
         }
     }
 
@@ -184,7 +190,11 @@ extension DataGroup {
 
     private func runReads() {
         guard room.hasReads(through: appliedIndex) else { return }
-        for waiting in room.takeReads(through: appliedIndex) { evaluate(waiting, isNew: false) }
+        let began = clock.nanoseconds
+        while let waiting = room.nextRead(through: appliedIndex) {
+            evaluate(waiting, isNew: false)
+            guard hasTime(since: began) else { return }
+        }
     }
 
     private func runParked() {

@@ -62,7 +62,7 @@ public final class DataGroup {
     /// Reads that are under way among the readers, by the numbers that routers gave them.
     var running: [UInt64: Interruption] = [:]
     /// Answers to be given at the next flush.
-    var deliveries: [() -> Void] = []
+    var deliveries: Deque<() -> Void> = []
     /// Entries of this term that are not applied, oldest first.
     var inFlight: Deque<(position: TipPosition, bytes: Int)> = []
     var bytesInFlight = 0

@@ -62,7 +62,7 @@ struct WaitingRoom {
     private var forTerm: Deque<Waiting> = []
     private var forTurn: Deque<Waiting> = []
     private var forRoom: Deque<Waiting> = []
-    private var forIndex: [(index: LogIndex, waiting: Waiting)] = []
+    private var forIndex: Deque<(index: LogIndex, waiting: Waiting)> = []
     private(set) var forTransaction: [SessionStamp: [Waiting]] = [:]
     private var watches: [(number: UInt64, watch: Watch)] = []
     private var lastPlace: UInt64 = 0
@@ -130,9 +130,9 @@ struct WaitingRoom {
 
     func hasReads(through index: @autoclosure () -> LogIndex) -> Bool { forIndex.contains { $0.index <= index() } }
 
-    mutating func takeReads(through index: LogIndex) -> [Waiting] {
-        defer { forIndex.removeAll { $0.index <= index } }
-        return forIndex.filter { $0.index <= index }.map(\.waiting)
+    mutating func nextRead(through index: LogIndex) -> Waiting? {
+        guard let place = forIndex.firstIndex(where: { $0.index <= index }) else { return nil }
+        return forIndex.remove(at: place).waiting
     }
 
     /// Lets those go on that wait for a transaction, in the order in which they came.

@@ -37,6 +37,18 @@ private actor Resident {
     private static func nowhere(_ eventLoop: any EventLoop) async -> Bool { eventLoop.inEventLoop }
 
     var count: Int { turns }
+
+    /// How many calls a task had made when the loop came to what was queued before them.
+    func callsBeforeQueuedWork(of calls: Int) async throws -> Int {
+        let seen = eventLoop.makePromise(of: Int.self)
+        _ = tasks.start {
+            self.eventLoop.execute { seen.succeed(self.assumeIsolated { $0.turns }) }
+            for _ in 0..<calls { await self.step() }
+        }
+        return try await seen.futureResult.get()
+    }
+
+    private func step() async { turns += 1 }
 }
 
 private enum Thread {
@@ -50,6 +62,11 @@ private enum Thread {
         let resident = Resident(MultiThreadedEventLoopGroup.singleton.next())
         #expect(await resident.work(waits: 200))
         #expect(await resident.count == 200)
+    }
+
+    @Test func aCallThatWaitsForNothingDoesNotGoThroughTheQueue() async throws {
+        let resident = Resident(MultiThreadedEventLoopGroup.singleton.next())
+        #expect(try await resident.callsBeforeQueuedWork(of: 20) == 20)
     }
 
     @Test func manyTasksOfOneLoopGetTheirTurns() async {

@@ -35,6 +35,36 @@ import Testing
         try await group.shutdownGracefully()
     }
 
+    @Test func F08_stepsThatAreDueTogetherAreSpreadOverTurnsAndANewOneOvertakesThem() async throws {
+        let observer = LoopTurns.Observer()
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1, metricsDelegate: observer)
+        let eventLoop = group.next()
+        let (herd, newcomer) = (200, -1)
+        let steps: [(name: Int, turn: UInt64)] = try await eventLoop.flatSubmit {
+            let turns = LoopTurns(eventLoop: eventLoop, histogram: HoldHistogram())
+            observer.observe(turns, of: eventLoop)
+            let done = eventLoop.makePromise(of: [(name: Int, turn: UInt64)].self)
+            var log: [(name: Int, turn: UInt64)] = []
+            func work(_ name: Int) {
+                let end = NIODeadline.now() + .milliseconds(1)
+                while NIODeadline.now() < end {}
+                log.append((name, turns.number))
+                if log.count > herd { done.succeed(log) }
+            }
+            func begin() {
+                guard turns.number > 0 else { return turns.afterOthers(begin) }
+                for name in 0..<herd { LoopTurns.runOrPutOff { work(name) } }
+                turns.afterOthers { work(newcomer) }
+            }
+            begin()
+            return done.futureResult
+        }.get()
+        #expect(steps.map(\.name).filter { $0 != newcomer } == Array(0..<herd))
+        #expect(steps.prefix(25).contains { $0.name == newcomer })
+        #expect(Dictionary(grouping: steps, by: \.turn).values.allSatisfy { $0.count <= 20 })
+        try await group.shutdownGracefully()
+    }
+
     @Test func whatOneShareLeavesWaitsBehindTheSharesOfOthers() async throws {
         let observer = LoopTurns.Observer()
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1, metricsDelegate: observer)

@@ -27,7 +27,7 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from bson import Binary, Int64
+from bson import Binary, Int64, decode
 from conftest import STRICT, raw_command
 from pymongo import DeleteOne, IndexModel, InsertOne, MongoClient, UpdateOne
 from pymongo.errors import (
@@ -37,6 +37,10 @@ from pymongo.errors import (
     PyMongoError,
 )
 from timing import in_time
+
+# isort: split
+# conftest has put scripts/lib on the path.
+from bare_client import Connection as BareConnection
 
 FULL = os.environ.get("CAIRN_FULL") == "1"
 # Nobody waits longer than this for a single document, in seconds; and of a hundred calls 99 take no longer than that.
@@ -426,6 +430,19 @@ def test_F04_a_long_indexed_array_is_pushed_out_of_a_capped_collection(beside, d
     assert db.command("validate", "lists")["valid"]
 
 
+@pytest.mark.largest_documents
+def test_F04_a_capped_collection_sheds_more_index_entries_than_one_write_may_have(db):
+    db.create_collection("lists", capped=True, size=32 * MIB).create_index([("text", 1), ("values", 1)])
+    # 20 MB of entries each.
+    for number in range(14):
+        db.lists.insert_one({"_id": number, "text": "a" * 4_000, "values": list(range(5_000))})
+    db.command("collMod", "lists", cappedMax=1)
+    for number in range(14, 28):
+        db.lists.insert_one({"_id": number})
+    assert db.lists.distinct("_id") == [27]
+    assert db.command("validate", "lists")["valid"]
+
+
 def test_F04_index_entries_of_hundreds_of_megabytes_are_refused(beside, db):
     """They compress so well that a log entry could carry them, and no replica would unpack it."""
     document = {"text": "a" * 200_000, "values": list(range(2_000))}
@@ -566,6 +583,57 @@ def test_F08_a_thundering_herd(beside, db):
         for connection in herd:
             connection.send({"find": "documents", "filter": {"_id": 1}}, "much")
         assert all(len(connection.receive(deadline)["cursor"]["firstBatch"]) == 1 for connection in herd)
+
+
+SCAN = {"filter": {"text": {"$regex": "y"}}}
+# Each takes a millisecond or two, which is too little to be cut. Each spends that time in another part of a node.
+SMALL_REQUESTS = {
+    "scans": {"find": "documents", **SCAN},
+    "pages of all groups": {"find": "spread", **SCAN, "sort": {"n": 1}, "limit": 5},
+    "updates": {"update": "documents", "updates": [{"q": {"text": "y"}, "u": {"$set": {"v": 1}}}]},
+    "pushes": {"findAndModify": "lists", "query": {"_id": 1}, "update": {"$push": {"values": 1}}, "fields": {"_id": 1}},
+    "sums": {
+        "aggregate": 1, "cursor": {},
+        "pipeline": [{"$documents": [{}]}, {"$project": {"sum": {"$sum": {"$range": [0, 5_000]}}}}],
+    },
+}
+
+
+@contextlib.contextmanager
+def herd_of(count, cluster):
+    with contextlib.ExitStack() as stack:
+        herd = [BareConnection(cluster.base + number % cluster.size, "much") for number in range(count)]
+        for connection in herd:
+            stack.callback(connection.socket.close)
+        yield herd
+
+
+@pytest.mark.parametrize(
+    "kind, connections", [("updates", 3), ("sums", 3), *((kind, 600) for kind in SMALL_REQUESTS if kind != "updates")])
+def test_F08_small_requests_that_come_all_at_once(beside, db, kind, connections):
+    each = size(1_200, 6_000) // connections
+    for collection in (db.documents, db.create_collection("spread", placement="spread")):
+        fill(collection, 1_500, text="x" * 50)
+    db.lists.insert_one({"_id": 1, "values": list(range(5_000))})
+    what = f"{each} {kind} on each of {connections} connections"
+    with herd_of(connections, beside.cluster) as herd, beside.bystander(what):
+        for connection in herd:
+            connection.socket.sendall(connection.message(SMALL_REQUESTS[kind]) * each)
+        for connection in herd:
+            assert all(decode(connection.receive())["ok"] == 1 for _ in range(each))
+
+
+def test_F08_one_write_wakes_a_herd_of_tailable_cursors(beside, db):
+    db.create_collection("log", capped=True, size=MIB).insert_one({"text": "y"})
+    with herd_of(600, beside.cluster) as herd:
+        for connection in herd:
+            cursor = connection.ask({"find": "log", **SCAN, "tailable": True, "awaitData": True})["cursor"]["id"]
+            more = {"getMore": Int64(cursor), "collection": "log", "maxTimeMS": 120_000}
+            connection.socket.sendall(connection.message(more))
+        with beside.bystander("600 tailable cursors that wake"):
+            db.log.insert_many([{"text": "x" * 50} for _ in range(1_500)] + [{"_id": "last", "text": "y"}])
+            for connection in herd:
+                assert decode(connection.receive())["cursor"]["nextBatch"] == [{"_id": "last", "text": "y"}]
 
 
 def test_F09_large_answers(beside, db):

@@ -8,17 +8,32 @@ package import NIOCore
 /// they are, so that the way back to the loop's actors is none.
 package final class EventLoopTaskExecutor: TaskExecutor {
     private let eventLoop: any EventLoop
+    private let admit: @Sendable (@escaping () -> Void) -> Void
 
-    package init(_ eventLoop: any EventLoop) {
+    /// - Parameter admit: gets each job on the loop, and runs it there once, now or later.
+    package init(_ eventLoop: any EventLoop, admit: @escaping @Sendable (@escaping () -> Void) -> Void = { $0() }) {
         self.eventLoop = eventLoop
+        self.admit = admit
     }
 
     package func enqueue(_ job: consuming ExecutorJob) {
         let job = UnownedJob(job)
         eventLoop.execute { [self] in
-            // Safety: the job is run here, once, on the thread of the loop whose executor is named.
-            unsafe job.runSynchronously(
-                isolatedTo: eventLoop.executor.asUnownedSerialExecutor(), taskExecutor: asUnownedTaskExecutor())
+            admit { [self] in
+                // Safety: the job is run here, once, on the thread of the loop whose executor is named.
+                unsafe job.runSynchronously(
+                    isolatedTo: eventLoop.executor.asUnownedSerialExecutor(), taskExecutor: asUnownedTaskExecutor())
+            }
         }
+    }
+
+    /// Begins work of an actor of the loop as a job of this executor, which goes on until it has to wait.
+    ///
+    /// A task that begins on the actor runs as a job of the loop's own executor. The runtime then finds at each `await`
+    /// that it is not where it prefers to be, and sends it through the loop's queue: twelve times for a point read.
+    package func start(
+        @_inheritActorContext _ work: @escaping @Sendable @isolated(any) () async -> Void
+    ) -> Task<Void, Never> {
+        Task.detached(executorPreference: self) { await work() }
     }
 }

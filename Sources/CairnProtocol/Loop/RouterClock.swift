@@ -20,6 +20,10 @@ public protocol RouterClock: AnyObject {
     /// allows, and leave the rest here.
     func afterOthers(_ work: @escaping () -> Void)
 
+    /// Runs a step of a request: at once, or in a later turn when this one is far past its share. It is for steps that
+    /// are short, and of which thousands may be due together.
+    func runOrPutOff(_ step: @escaping () -> Void)
+
     /// Names a piece of work that was done on the loop, should it have taken long.
     func note(work nanoseconds: UInt64, _ what: () -> String)
 }
@@ -29,6 +33,8 @@ extension RouterClock {
     public var isTurnOver: Bool { false }
 
     public func afterOthers(_ work: @escaping () -> Void) { schedule(afterNanoseconds: 0, work) }
+
+    public func runOrPutOff(_ step: @escaping () -> Void) { step() }
 
     public func note(work nanoseconds: UInt64, _ what: () -> String) {}
 

@@ -157,7 +157,8 @@ public final class JointReader {
         guard let read = reads.first else { return }
         guard !afterPause else {
             return clock.schedule(afterNanoseconds: Self.pauseNanoseconds) { [self] in
-                carryOut(reads, shares, at: version, afterPause: false)
+                // With several rounds under way one of their pauses is always over, and the turn would never end.
+                clock.runOrPutOff { [self] in carryOut(reads, shares, at: version, afterPause: false) }
             }
         }
         let wanted = shares.filter { read.request.groups.contains($0.group) }

@@ -89,6 +89,10 @@ final class HostedReplicas {
     func execute(
         _ request: GroupRequest, in group: GroupID, completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
     ) {
+        // Writes wait for their turn in their group.
+        if !request.operation.isWrite, clock.turns.mustPutOff {
+            return clock.turns.putOff { [self] in execute(request, in: group, completion: completion) }
+        }
         if !request.groups.isEmpty, let jointReader { return jointReader.execute(request, completion: completion) }
         guard let replica = groups[group] else {
             return completion(.failure(.unavailable("group \(group.rawValue) has no replica on this node")))

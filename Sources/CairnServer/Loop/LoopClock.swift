@@ -84,6 +84,14 @@ final class LoopClock: RouterClock {
         }
     }
 
+    func runOrPutOff(_ step: @escaping () -> Void) {
+        guard turns.mustPutOff else { return step() }
+        turns.putOff { [self] in
+            step()
+            afterWork()
+        }
+    }
+
     func note(work took: UInt64, _ what: () -> String) {
         guard took > Self.notedNanoseconds, took > longest?.nanoseconds ?? 0 else { return }
         noted = (turns.number, took, what())

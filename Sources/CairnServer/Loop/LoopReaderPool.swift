@@ -85,7 +85,7 @@ final class LoopReaderPool: ReaderPool {
         let conclusions = finished.takeAll()
         guard !conclusions.isEmpty else { return }
         isConcluding = true
-        for conclude in conclusions { conclude() }
+        for conclude in conclusions { clock.runOrPutOff(conclude) }
         isConcluding = false
         // What they started gets under way.
         clock.afterWork()
@@ -113,7 +113,7 @@ final class LoopReaderPool: ReaderPool {
             Self.yieldToOthers()
             let outcome = work()
             eventLoop.execute {
-                bound.value.0(outcome)
+                bound.value.1.runOrPutOff { bound.value.0(outcome) }
                 bound.value.1.afterWork()
             }
         }

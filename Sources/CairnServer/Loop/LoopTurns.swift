@@ -26,6 +26,12 @@ final class LoopTurns {
     private var forNextTurn: [() -> Void] = []
     /// Steps of handshakes. All of them have one place in ``waiting``, so that other work is not behind thousands.
     private var newcomers: Deque<() -> Void> = []
+    /// Steps of requests for which a turn had no time. They have one place in ``waiting``, too.
+    private var backlog: Deque<() -> Void> = []
+    /// When the backlog's share ends, while it is being worked off.
+    private var backlogEnd: UInt64?
+    /// With so many steps in the backlog no more are put off: the loop is slow to read its sockets instead.
+    private static let backlogMax = 100_000
     /// Whether somebody tells this object of the ends of turns; without, it has to guess.
     private var isObserved = false
     private var isScheduled = false
@@ -110,6 +116,39 @@ final class LoopTurns {
             if isOver(now: LoopClock.monotonicNanoseconds) { break }
         }
         if !newcomers.isEmpty { afterOthers(admitSome) }
+    }
+
+    /// Whether the next step of a request belongs in the backlog.
+    var mustPutOff: Bool {
+        let now = LoopClock.monotonicNanoseconds
+        // A step that has waited is not sent back to the end for what it leads to, unless that is much.
+        let isLate = backlogEnd.map { now > $0 + Self.nanosecondsMax } ?? isOverdue(now: now)
+        return isLate && backlog.count < Self.backlogMax
+    }
+
+    /// Runs a step of a request in a later turn. Requests that come meanwhile go first, so a client that asks one thing
+    /// does not wait for all that a herd has asked.
+    func putOff(_ step: @escaping () -> Void) {
+        if backlog.isEmpty, backlogEnd == nil { afterOthers(workOffBacklog) }
+        backlog.append(step)
+    }
+
+    /// Runs a step of a request on the calling loop: at once, unless the turn is overdue.
+    static func runOrPutOff(_ step: @escaping () -> Void) {
+        guard let turns = unsafe ofThread.currentValue, turns.mustPutOff else { return step() }
+        turns.putOff(step)
+    }
+
+    /// The backlog has a share of its own, or new requests would leave it one step a turn.
+    private func workOffBacklog() {
+        let end = LoopClock.monotonicNanoseconds + Self.nanosecondsMax
+        backlogEnd = end
+        for _ in 0..<backlog.count {
+            backlog.removeFirst()()
+            if LoopClock.monotonicNanoseconds > end { break }
+        }
+        backlogEnd = nil
+        if !backlog.isEmpty { afterOthers(workOffBacklog) }
     }
 
     /// Sees to it that the loop comes back to what waits: a timer that is not due yet has it look at its sockets first,

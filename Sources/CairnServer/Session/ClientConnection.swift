@@ -17,8 +17,6 @@ final class ClientConnection {
     static let bytesAtOnce = 8 << 10
     /// A longer answer is handed over in pieces, whose memory is free as soon as they are sent.
     static let pieceBytes = 1 << 20
-    /// How long a client that sends many messages at once is served before it is the turn of others.
-    static let turn = TimeAmount.milliseconds(5)
 
     let id: ConnectionID
     let channel: any Channel
@@ -28,15 +26,15 @@ final class ClientConnection {
     private var waitingBytes = 0
     /// The operation being answered now.
     var current: Operation?
-    /// What answers it, when that had to wait.
+    /// What answers it.
     var task: Task<Void, Never>?
     var isAnswering = false
     /// Messages whose answer was begun.
     var answerCount: UInt64 = 0
     /// Whether the loop is going through the messages that wait.
     var isProceeding = false
-    /// When it is the turn of other connections; nil while this one has not begun.
-    var turnEnd: NIODeadline?
+    /// Whether those have a place in the loop's backlog.
+    var isPutOff = false
     /// Whether the client is gone. Writes that it has sent are carried out all the same.
     var isClosed = false
     /// Whether the connection ends with the last answer that it owes.
@@ -78,9 +76,6 @@ final class ClientConnection {
 
     /// Whether the next message may be begun: one at a time, and none while the client does not take its answers.
     var isReady: Bool { !isAnswering && (isClosed || isWritable) }
-
-    /// Whether it is the turn of other connections.
-    var isTurnOver: Bool { turnEnd.map { NIODeadline.now() >= $0 } ?? false }
 
     func writabilityChanged() { isWritable = channel.isWritable }
 

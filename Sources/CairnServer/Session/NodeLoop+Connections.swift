@@ -28,9 +28,7 @@ extension NodeLoop {
         guard let connection = sessions.connections[id], !connection.isEnding else { return }
         sessions.traffic.requests += 1
         sessions.traffic.bytesIn += message.count
-        if connection.waiting.isEmpty, connection.isReady, !connection.isTurnOver,
-            !clock.turns.isOverdue(now: clock.nanoseconds)
-        {
+        if connection.waiting.isEmpty, connection.isReady, !clock.turns.mustPutOff {
             return begin(message, on: connection)
         }
         connection.enqueue(message)
@@ -70,15 +68,12 @@ extension NodeLoop {
         guard !connection.isProceeding else { return }
         if !connection.waiting.isEmpty {
             connection.isProceeding = true
-            connection.turnEnd = nil
-            while connection.isReady {
-                if connection.isTurnOver {
-                    proceedInNextTurn(on: connection)
-                    break
-                }
-                guard let message = connection.dequeue() else { break }
+            let end = clock.nanoseconds + LoopTurns.nanosecondsMax
+            while connection.isReady, let message = connection.dequeue() {
                 begin(message, on: connection)
+                if clock.nanoseconds > end { break }
             }
+            if connection.isReady, !connection.waiting.isEmpty { proceedInNextTurn(on: connection) }
             connection.isProceeding = false
             connection.adjustReading()
         }
@@ -86,11 +81,12 @@ extension NodeLoop {
     }
 
     private func proceedInNextTurn(on connection: ClientConnection) {
-        guard !clock.turns.isOverdue(now: clock.nanoseconds) else {
-            return clock.afterOthers { [self] in proceed(on: connection) }
+        guard !connection.isPutOff else { return }
+        connection.isPutOff = true
+        clock.turns.putOff { [self] in
+            connection.isPutOff = false
+            proceed(on: connection)
         }
-        let bound = NIOLoopBound(connection, eventLoop: eventLoop)
-        eventLoop.execute { [self] in assumeIsolated { $0.proceed(on: bound.value) } }
     }
 
     /// The client has taken so much of its answers that there is room for more, or so little that there is none.
@@ -106,10 +102,8 @@ extension NodeLoop {
         connection.isAnswering = true
         connection.pausedStream = nil
         connection.answerCount &+= 1
-        let number = connection.answerCount
-        let task: Task<Void, Never>
         if ClientMessage.isLarge(message) {
-            task = Task.immediate(executorPreference: tasks) { await self.answer(apart: message, on: connection) }
+            connection.task = tasks.start { await self.answer(apart: message, on: connection) }
         } else {
             let parsed: ClientMessage
             do throws(WireError) { parsed = try ClientMessage(parsing: message, shared.commands) } catch {
@@ -120,11 +114,8 @@ extension NodeLoop {
                 connection.isAnswering = false
                 return
             }
-            // The hot path runs to its end here, on the stack of the socket's read, unless it has to wait.
-            task = Task.immediate(executorPreference: tasks) { await self.answer(request, on: connection) }
+            connection.task = tasks.start { await self.answer(request, on: connection) }
         }
-        // It may have ended already, and begun the next message, whose task is the one to cancel then.
-        if connection.isAnswering, connection.answerCount == number { connection.task = task }
     }
 
     /// Reads and checks a long message on another thread, whatever is wrong with it, and answers it here.
@@ -184,10 +175,13 @@ extension NodeLoop {
     private func answer(
         _ request: ClientRequest, checked: Result<GenericArguments, QueryError>? = nil, on connection: ClientConnection
     ) async {
+        // It may have waited in the backlog for longer than its client.
+        if connection.isClosed, request.envelope.expectsReply, request.command?.isWrite != true {
+            return conclude(connection)
+        }
         connection.isKilled = false
         let number = nextOperationNumber()
         let now = NIODeadline.now()
-        if connection.turnEnd == nil { connection.turnEnd = now + ClientConnection.turn }
         connection.current = ClientConnection.Operation(
             number: number, request: request, startedAt: now)
         var reserved = 0
@@ -222,6 +216,7 @@ extension NodeLoop {
         connection.current = nil
         connection.isAnswering = false
         connection.task = nil
+        if !connection.waiting.isEmpty, clock.isTurnOver { return proceedInNextTurn(on: connection) }
         proceed(on: connection)
     }
 
@@ -254,7 +249,6 @@ extension NodeLoop {
     /// All that could be read of a client for now has been taken in: sends what there is for it so far.
     func endTurn(of id: ConnectionID) {
         guard let connection = sessions.connections[id] else { return }
-        connection.turnEnd = nil
         connection.flush()
     }
 
