@@ -30,6 +30,9 @@ public struct Distinct: Sendable {
         values.append(kept)
         switch value {
         case .document, .array, .string, .binary: byteCount += value.encodedBytes.count + 8
+        case .int32: byteCount += 12
+        case .int64, .double, .date, .timestamp: byteCount += 16
+        case .objectID: byteCount += 20
         default: byteCount += 24
         }
         guard byteCount < 16 << 20 else {
