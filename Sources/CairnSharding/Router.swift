@@ -104,7 +104,7 @@ public final class Router {
             closeCursors(ofSessions: [id], where: isMeant)
             // Not `makeWay`: sessions end also when the command that asked for it is cancelled.
             if clock.nanoseconds &- began > options.turnNanoseconds {
-                await withCheckedContinuation { continuation in clock.afterOthers { continuation.resume() } }
+                await clock.waitForOthers()
                 began = clock.nanoseconds
             }
         }

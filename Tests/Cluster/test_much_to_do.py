@@ -18,6 +18,7 @@ import re
 import select
 import socket
 import statistics
+import struct
 import subprocess
 import sys
 import tempfile
@@ -443,6 +444,36 @@ def test_F04_a_capped_collection_sheds_more_index_entries_than_one_write_may_hav
     assert db.command("validate", "lists")["valid"]
 
 
+def test_F04_long_lists_and_costly_filters_where_no_group_looks_at_them(beside, db):
+    count = size(100_000, 400_000)
+    sessions = [{"id": Binary(number.to_bytes(16), 4)} for number in range(count)]
+    names = {"name": {"$in": ["much", "spread", *map(str, range(2 * count))]}}
+    # About a second for the one document that gets so far.
+    inner = {"$sum": {"$range": [0, {"$add": ["$$this", {"$strLenCP": "$name"}]}]}}
+    costly = {"name": "spread", "$expr": {"$sum": {"$map": {"input": {"$range": [0, 3_000]}, "in": inner}}}}
+    db.create_collection("spread", placement="spread")
+    admin = beside.client.admin
+    with beside.bystander("long lists in commands of the router"):
+        for command in ("refreshSessions", "endSessions"):
+            admin.command(command, sessions)
+        unknown = db.command("killCursors", "spread", cursors=[Int64(n + 1) for n in range(count)])["cursorsNotFound"]
+        assert len(unknown) == count
+        for wanted in (names, costly):
+            assert db.list_collection_names(filter=wanted) == ["spread"]
+        assert admin.command("listDatabases", filter=names, nameOnly=True)["databases"] == [{"name": "much"}]
+        assert admin.command("currentOp", **names)["inprog"] == []
+        assert beside.client.config.databases.find_one(names) is None
+        assert db.absent.find_one(names) is None
+        assert db.absent.delete_many(names).deleted_count == 0
+        assert db.spread.update_one(names, {"$set": {"v": 1}}, upsert=True).did_upsert
+        assert db.spread.find({"_id": {"$in": list(range(30_000))}}).explain()["executionStats"]["nReturned"] == 0
+
+
+def test_F09_distinct_gives_as_many_numbers_as_fit_into_an_answer(db):
+    db.lists.insert_many({"values": list(range(first, first + 1_000))} for first in range(0, 750_000, 1_000))
+    assert len(db.lists.distinct("values")) == 750_000
+
+
 def test_F04_index_entries_of_hundreds_of_megabytes_are_refused(beside, db):
     """They compress so well that a log entry could carry them, and no replica would unpack it."""
     document = {"text": "a" * 200_000, "values": list(range(2_000))}
@@ -634,6 +665,21 @@ def test_F08_one_write_wakes_a_herd_of_tailable_cursors(beside, db):
             db.log.insert_many([{"text": "x" * 50} for _ in range(1_500)] + [{"_id": "last", "text": "y"}])
             for connection in herd:
                 assert decode(connection.receive())["cursor"]["nextBatch"] == [{"_id": "last", "text": "y"}]
+
+
+def test_F09_small_batches_that_nobody_asks_for_one_by_one(beside, db):
+    count, exhaust_allowed, more_to_come = size(8_000, 100_000), 1 << 16, 2
+    numbers = [{"$documents": [{"n": {"$range": [0, count]}}]}, {"$unwind": "$n"}]
+    with herd_of(1, beside.cluster) as (connection,), beside.bystander(f"{count} batches of an exhaust cursor"):
+        cursor = connection.ask({"aggregate": 1, "pipeline": numbers, "cursor": {"batchSize": 0}})["cursor"]["id"]
+        more = connection.message({"getMore": Int64(cursor), "collection": "$cmd.aggregate", "batchSize": 1})
+        flags = 0
+        with connection.socket.makefile("rb") as answers:
+            for number in range(count):
+                if not flags & more_to_come:
+                    connection.socket.sendall(more[:16] + struct.pack("<I", exhaust_allowed) + more[20:])
+                length, flags = struct.unpack("<i12xIx", answers.read(21))
+                assert decode(answers.read(length - 21))["cursor"]["nextBatch"] == [{"n": number}]
 
 
 def test_F09_large_answers(beside, db):

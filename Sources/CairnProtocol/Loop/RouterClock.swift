@@ -38,6 +38,11 @@ extension RouterClock {
 
     public func note(work nanoseconds: UInt64, _ what: () -> String) {}
 
+    /// ``afterOthers(_:)`` for a task of the loop.
+    package func waitForOthers() async {
+        await withCheckedContinuation { continuation in afterOthers { continuation.resume() } }
+    }
+
     /// Does `work` for each of `items` in their order: for as many as this turn allows, and for the rest in later ones.
     package func forEachInTurns<Item>(_ items: [Item], _ work: @escaping (Item) -> Void) {
         guard !items.isEmpty else { return }

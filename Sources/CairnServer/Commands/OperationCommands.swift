@@ -49,19 +49,19 @@ enum OperationCommands {
         {
             conditions.append(element: element)
         }
-        let filter = try Filter(parsing: conditions.finish())
         let idleConnections = invocation.body["$all"]?.isTruthy == true
         let own = node.heldAccount(on: invocation.connection).flatMap {
             invocation.body["$ownOps"]?.isTruthy == true ? [$0.name].value(.user) : nil
         }
-        var operations: [Value] = []
+        var operations: [Document] = []
         for loop in node.siblings {
             for operation in await loop.currentOperations(idleConnections: idleConnections)
-            where try (own == nil || operation["effectiveUsers"] == own) && filter.matches(operation) {
-                operations.append(.document(operation))
+            where own == nil || operation["effectiveUsers"] == own {
+                operations.append(operation)
             }
         }
-        return ["inprog": .array(BSONArray(operations)), "ok": .double(1)]
+        let matched = try await node.router?.matching(conditions.finish(), among: operations) ?? []
+        return ["inprog": .array(BSONArray(matched.map(Value.document))), "ok": .double(1)]
     }
 }
 

@@ -25,7 +25,7 @@ enum SessionCommands {
                     help: "ends sessions, with what runs in them and their cursors", effect: .administers,
                     access: .anyUser, traits: [.stable])
             ) { invocation, node in
-                try await end(try sessions(invocation), invocation, node)
+                try await end(try await sessions(invocation), invocation, node)
             },
             .local(
                 CommandSpecification(
@@ -33,9 +33,12 @@ enum SessionCommands {
                     help: "keeps sessions alive, and their cursors", effect: .administers, access: .anyUser,
                     traits: [.stable])
             ) { invocation, node in
-                let ids = try sessions(invocation)
+                let ids = try await sessions(invocation)
                 let user = invocation.connection.login.account?.name
-                for loop in node.siblings { await loop.noteUse(ofSessions: ids, by: user) }
+                for (number, share) in shares(of: ids).enumerated() {
+                    if number > 0 { await node.clock.waitForOthers() }
+                    for loop in node.siblings { await loop.noteUse(ofSessions: Array(share), by: user) }
+                }
                 return ["ok": .double(1)]
             },
             .local(
@@ -45,7 +48,7 @@ enum SessionCommands {
                     effect: .administers, access: .anyUser)
             ) {
                 invocation, node in
-                let ids = try sessions(invocation)
+                let ids = try await sessions(invocation)
                 return try await end(ids.isEmpty ? nil : ids, invocation, node)
             },
             .local(
@@ -67,7 +70,11 @@ enum SessionCommands {
         _ ids: [Binary]?, of users: Set<Name>?, _ invocation: Invocation, _ node: isolated NodeLoop
     ) async -> Document {
         let connection = invocation.connection.id
-        for loop in node.siblings { await loop.endSessions(ids, of: users, besides: connection) }
+        let parts: [ArraySlice<Binary>?] = if let ids { shares(of: ids) } else { [nil] }
+        for (number, share) in parts.enumerated() {
+            if number > 0 { await node.clock.waitForOthers() }
+            for loop in node.siblings { await loop.endSessions(share.map(Array.init), of: users, besides: connection) }
+        }
         return ["ok": .double(1)]
     }
 
@@ -86,12 +93,22 @@ enum SessionCommands {
         return await end(nil, of: names.isEmpty ? nil : names, invocation, node)
     }
 
+    /// As many as one turn of a loop sees to.
+    private static func shares(of ids: [Binary]) -> [ArraySlice<Binary>] {
+        stride(from: 0, to: ids.count, by: 1_000).map { ids[$0...].prefix(1_000) }
+    }
+
     /// The ids that a command lists.
-    private static func sessions(_ invocation: Invocation) throws -> [Binary] {
+    private static func sessions(_ invocation: Invocation) async throws -> [Binary] {
         guard case .array(let sessions)? = invocation.argument else {
             throw QueryError(.typeMismatch, "\(invocation.name) takes an array of session ids")
         }
-        return try sessions.map { session in
+        guard invocation.body.byteCount > LargeMessages.byteCount else { return try ids(of: sessions) }
+        return try await LargeMessages.apart { Result { try ids(of: sessions) } }.get()
+    }
+
+    private static func ids(of sessions: BSONArray) throws -> [Binary] {
+        try sessions.map { session in
             guard case .document(let id) = session, case .binary(let uuid)? = id["id"], uuid.data.count == 16 else {
                 throw QueryError(.typeMismatch, "a session id is a document {id: <UUID>}")
             }

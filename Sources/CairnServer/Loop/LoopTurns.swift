@@ -126,8 +126,7 @@ final class LoopTurns {
         return isLate && backlog.count < Self.backlogMax
     }
 
-    /// Runs a step of a request in a later turn. Requests that come meanwhile go first, so a client that asks one thing
-    /// does not wait for all that a herd has asked.
+    /// Runs a step of a request in a later turn. Requests that come meanwhile go first.
     func putOff(_ step: @escaping () -> Void) {
         if backlog.isEmpty, backlogEnd == nil { afterOthers(workOffBacklog) }
         backlog.append(step)

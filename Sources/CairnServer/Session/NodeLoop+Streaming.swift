@@ -57,6 +57,8 @@ extension NodeLoop {
             {
                 await pause(milliseconds: Self.newsPauseMilliseconds, on: connection)
             }
+            // Batches that the router has at hand wait for nothing.
+            if clock.isTurnOver { await clock.waitForOthers() }
             guard let answer = await run(request, on: connection) else {
                 connection.channel.close(promise: nil)
                 return

@@ -135,33 +135,32 @@ extension Router {
     /// `listCollections`.
     func listCollections(_ command: ClientCommand) async throws(QueryError) -> Document {
         try Namespace.check(database: command.database)
-        let filter = try command.body.nested("filter").flatMap { (filter) throws(QueryError) in
-            filter.isEmpty ? nil : try Filter(parsing: filter)
-        }
+        let filter = try command.body.nested("filter") ?? Document()
         let namesOnly = command.body.flag("nameOnly") ?? false
         let entries = try await catalogEntries(database: command.database, command.context)
         // Who may not list them is told the names of those that it may use.
         let database = BSONString(command.database)
         let limit = command.account.flatMap { $0.rights.allow([.listCollections], on: database) ? nil : $0.rights }
-        let documents = try await apartIfMany(entries.count, command.context) { () throws(QueryError) in
-            guard let limit else { return try Router.listing(of: entries, matching: filter, namesOnly: namesOnly) }
+        let listed = try await apartIfMany(entries.count, command.context) {
+            guard let limit else { return Router.listing(of: entries) }
             let usable = entries.filter { limit.touch(database, BSONString($0.descriptor.name)) }
-            var shown: [Document] = []
-            for names in try Router.listing(of: usable, matching: nil, namesOnly: true)
-            where try filter?.matches(names) ?? true {
-                shown.append(names)
-            }
-            return shown
+            return Router.listing(of: usable).map(Router.nameAndType)
         }
+        let matched = try await matching(filter, among: listed, command.context)
+        let documents =
+            namesOnly
+            ? try await apartIfMany(matched.count, command.context) { matched.map(Router.nameAndType) } : matched
         let size = try command.body.nested("cursor")?.count("batchSize")
         return try await firstReply(
             try cursor(over: documents, namespace: "\(command.database).$cmd.listCollections"),
             batchSize: size.map { Int(clamping: $0) } ?? .max, isSingleBatch: false, command.context)
     }
 
-    private static func listing(
-        of entries: [CatalogEntry], matching filter: Filter?, namesOnly: Bool
-    ) throws(QueryError) -> [Document] {
+    private static func nameAndType(of listed: Document) -> Document {
+        ["name": listed["name"] ?? .null, "type": listed["type"] ?? .null]
+    }
+
+    private static func listing(of entries: [CatalogEntry]) -> [Document] {
         var documents: [Document] = []
         for entry in entries.sorted(by: { $0.descriptor.name < $1.descriptor.name }) where entry.isClients {
             let descriptor = entry.descriptor
@@ -176,12 +175,7 @@ extension Router {
                     whole.set("idIndex", .document(Router.idIndex(of: descriptor)))
                 }
             }
-            if let filter, try !filter.matches(whole) { continue }
-            if namesOnly {
-                documents.append(["name": .string(BSONString(descriptor.name)), "type": type])
-            } else {
-                documents.append(whole)
-            }
+            documents.append(whole)
         }
         return documents
     }
@@ -200,15 +194,13 @@ extension Router {
     /// `listDatabases`. Sizes are those of the documents, and are only counted when they are asked for.
     func listDatabases(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namesOnly = command.body.flag("nameOnly") ?? false
-        let filter = try command.body.nested("filter").flatMap { (filter) throws(QueryError) in
-            filter.isEmpty ? nil : try Filter(parsing: filter)
-        }
+        let filter = try command.body.nested("filter") ?? Document()
         // These are there without a collection of a client's.
         var collections: [String: [CollectionDescriptor]] = ["admin": [], "config": []]
         for entry in try await catalogEntries(command.context) where entry.isClients {
             collections[entry.descriptor.database, default: []].append(entry.descriptor)
         }
-        var databases: [Value] = []
+        var databases: [Document] = []
         var total: Int64 = 0
         var turnBegan = clock.nanoseconds
         let limit = command.account.map(\.rights).flatMap {
@@ -227,10 +219,10 @@ extension Router {
                 document.set("empty", .bool(false))
                 total += size
             }
-            if let filter, try !filter.matches(document) { continue }
-            databases.append(.document(document))
+            databases.append(document)
         }
-        var reply: Document = ["databases": .array(BSONArray(databases))]
+        let matched = try await matching(filter, among: databases, command.context)
+        var reply: Document = ["databases": .array(BSONArray(matched.map(Value.document)))]
         if !namesOnly {
             reply.set("totalSize", .int64(total))
             reply.set("totalSizeMb", .int64(total >> 20))

@@ -57,6 +57,35 @@ extension Router {
         return try await apart(context, work)
     }
 
+    /// The same for work that parses or copies so many bytes, for which no steps are counted.
+    func hereOrApart<Value: Sendable>(
+        reading byteCount: Int, _ context: CommandContext, _ work: @escaping @Sendable () throws(QueryError) -> Value
+    ) async throws(QueryError) -> Value {
+        guard byteCount > options.argumentBytesAtOnce else { return try await hereOrApart(context, work) }
+        return try await apart(context, work)
+    }
+
+    /// Those of some documents that match a client's filter, however long or costly that is.
+    func matching(
+        _ filter: Document, _ collation: Collation? = nil, among documents: [Document], _ context: CommandContext
+    ) async throws(QueryError) -> [Document] {
+        guard !filter.isEmpty else { return documents }
+        let now = clock.wallMilliseconds
+        return try await hereOrApart(reading: filter.byteCount, context) { () throws(QueryError) in
+            var environment = QueryContext(nowMilliseconds: now)
+            environment.collation = collation
+            let parsed = try Filter(parsing: filter, context: environment)
+            var found: [Document] = []
+            for document in documents where try parsed.matches(document) { found.append(document) }
+            return found
+        }
+    }
+
+    /// The same for a command of the node itself.
+    package func matching(_ filter: Document, among documents: [Document]) async throws(QueryError) -> [Document] {
+        try await matching(filter, among: documents, ownStep)
+    }
+
     private static func outcome<Value>(
         of work: () throws(QueryError) -> Value, _ meter: WorkMeter
     ) -> Result<Value, QueryError> {
@@ -112,7 +141,7 @@ extension Router {
         if Task.isCancelled { throw Router.interrupted }
         let now = clock.nanoseconds
         guard now &- begin > options.turnNanoseconds else { return }
-        await withCheckedContinuation { continuation in clock.afterOthers { continuation.resume() } }
+        await clock.waitForOthers()
         begin = clock.nanoseconds
         if Task.isCancelled { throw Router.interrupted }
     }

@@ -74,7 +74,9 @@ extension Router {
         }
         var killed: [Value] = []
         var unknown: [Value] = []
-        for value in list {
+        var turnBegan = clock.nanoseconds
+        for (count, value) in list.enumerated() {
+            if count & 255 == 255 { try await makeWay(since: &turnBegan) }
             guard let id = value.asInt64Exactly else {
                 throw QueryError(.typeMismatch, "BSON field 'killCursors.cursors' must hold numbers")
             }
@@ -90,9 +92,11 @@ extension Router {
                 unknown.append(.int64(id))
             }
         }
-        return [
-            "cursorsKilled": .array(BSONArray(killed)), "cursorsNotFound": .array(BSONArray(unknown)),
-            "cursorsAlive": [], "cursorsUnknown": [], "ok": 1.0,
-        ]
+        return try await apartIfMany(killed.count + unknown.count) { [killed, unknown] in
+            [
+                "cursorsKilled": .array(BSONArray(killed)), "cursorsNotFound": .array(BSONArray(unknown)),
+                "cursorsAlive": [], "cursorsUnknown": [], "ok": 1.0,
+            ]
+        }
     }
 }

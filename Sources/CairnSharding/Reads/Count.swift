@@ -5,7 +5,9 @@ extension Router {
     /// `count`: the sum over the groups; skip and limit are applied to the sum.
     func count(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
-        if let made = try await madeDocuments(of: namespace, command.context) { return try count(command, in: made) }
+        if let made = try await madeDocuments(of: namespace, command.context) {
+            return try await count(command, in: made)
+        }
         if let view = try await view(namespace, command.context) {
             return try await count(command, over: view)
         }
@@ -41,7 +43,7 @@ extension Router {
             return (try await caller.ask(questions, context).replies(), collation)
         }
         if let answered { return answered }
-        _ = try Filter(parsing: query.filter)
+        _ = try await matching(query.filter, among: [], context)
         if let given = query.collation { _ = try Collation.parse(given) }
         return ([], nil)
     }

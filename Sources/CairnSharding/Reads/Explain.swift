@@ -38,8 +38,10 @@ extension Router {
             filter = try statements[0].nested("q") ?? Document()
         case "aggregate":
             let stages = try inner.list("pipeline")?.documents(of: "pipeline") ?? []
-            let pipeline = try Pipeline(
-                parsing: stages, context: QueryContext(nowMilliseconds: clock.wallMilliseconds))
+            let environment = QueryContext(nowMilliseconds: clock.wallMilliseconds)
+            let pipeline = try await hereOrApart(reading: inner.byteCount, command.context) { () throws(QueryError) in
+                try Pipeline(parsing: stages, context: environment)
+            }
             guard pipeline.report == nil else {
                 throw QueryError(.commandNotSupported, "explain of a pipeline that reads no documents is not supported")
             }
@@ -52,6 +54,17 @@ extension Router {
         let (plans, split) = try await explainAtOwners(
             namespace, filter: filter, question, command.context)
         let milliseconds = Int64((clock.nanoseconds - begun) / 1_000_000)
+        // Each plan repeats the filter, and each level of the answer copies the plans.
+        let byteCount = plans.reduce(inner.byteCount) { $0 + $1.plan.byteCount }
+        return try await hereOrApart(reading: byteCount, command.context) { () throws(QueryError) in
+            try Router.explanation(of: inner, namespace, plans, split, milliseconds: milliseconds)
+        }
+    }
+
+    private static func explanation(
+        of inner: Document, _ namespace: Namespace, _ plans: [(group: GroupID, plan: Document)],
+        _ split: Pipeline.Split?, milliseconds: Int64
+    ) throws(QueryError) -> Document {
         var explanation: Document
         if let split {
             explanation = Router.explanation(of: split, plans)

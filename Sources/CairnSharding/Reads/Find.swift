@@ -28,7 +28,9 @@ extension Router {
             return cursor
         }
         guard let cursor else {
-            try query.check()
+            try await hereOrApart(reading: command.body.byteCount, context) { [query] () throws(QueryError) in
+                try query.check()
+            }
             return Router.cursorReply(id: 0, namespace: namespace.description, batch: [], isFirst: true)
         }
         return try await firstReply(

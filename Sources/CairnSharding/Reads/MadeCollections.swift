@@ -78,23 +78,25 @@ extension Router {
         }
     }
 
-    private func matching(
-        _ filter: Document, _ collation: Collation?, _ documents: [Document]
-    ) throws(QueryError) -> [Document] {
-        var context = QueryContext(nowMilliseconds: clock.wallMilliseconds)
-        context.collation = collation
-        let filter = try Filter(parsing: filter, context: context)
-        var found: [Document] = []
-        for document in documents where try filter.matches(document) { found.append(document) }
-        return found
-    }
-
     func find(
         _ command: ClientCommand, in documents: [Document], of namespace: Namespace
     ) async throws(QueryError) -> Document {
         let query = try FindArguments(command.body)
         let collation = try query.collation.flatMap { (given) throws(QueryError) in try Collation.parse(given) }
-        var found = try matching(query.filter, collation, documents)
+        let matched = try await matching(query.filter, collation, among: documents, command.context)
+        let found = try await hereOrApart(reading: command.body.byteCount, command.context) { () throws(QueryError) in
+            try Router.page(of: matched, for: query, collation)
+        }
+        return try await firstReply(
+            try cursor(over: found, namespace: namespace.description), batchSize: firstBatchSize(query.batchSize),
+            isSingleBatch: query.isSingleBatch, command.context)
+    }
+
+    /// Sorts, skips, limits and projects.
+    private static func page(
+        of matched: [Document], for query: FindArguments, _ collation: Collation?
+    ) throws(QueryError) -> [Document] {
+        var found = matched
         if let order = try query.sortSpecification(collation) {
             var keyed: [(key: [UInt8], document: Document)] = []
             for document in found { keyed.append((try order.sortKey(of: document), document)) }
@@ -108,16 +110,15 @@ extension Router {
         if let projection = try query.parsedProjection() {
             for index in found.indices { found[index] = try projection.apply(found[index]) }
         }
-        return try await firstReply(
-            try cursor(over: found, namespace: namespace.description), batchSize: firstBatchSize(query.batchSize),
-            isSingleBatch: query.isSingleBatch, command.context)
+        return found
     }
 
-    func count(_ command: ClientCommand, in documents: [Document]) throws(QueryError) -> Document {
+    func count(_ command: ClientCommand, in documents: [Document]) async throws(QueryError) -> Document {
         let collation = try command.body.givenCollation().flatMap { (given) throws(QueryError) in
             try Collation.parse(given)
         }
-        let found = try matching(try command.body.nested("query") ?? Document(), collation, documents)
+        let filter = try command.body.nested("query") ?? Document()
+        let found = try await matching(filter, collation, among: documents, command.context)
         var count = max(0, Int64(found.count) - (try command.body.count("skip") ?? 0))
         if let limit = try command.body.integer("limit"), limit != 0 {
             count = min(count, Int64(clamping: limit.magnitude))

@@ -70,7 +70,7 @@ extension Router {
             }
         }
         guard let update = change.upsert else { return }
-        let id = try upsertID(filter: change.filter, update: update, variables: change.variables)
+        let id = try await upsertID(filter: change.filter, update: update, variables: change.variables, context)
         let chunk = Targeting.owner(of: id, in: descriptor)
         _ = try await carryOut(.upsert(filter: change.filter.and(id: id)), chunk, claim?.attempt)
     }

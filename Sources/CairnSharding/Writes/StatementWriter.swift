@@ -57,13 +57,19 @@ final class StatementWriter {
     private func checkAll(_ statements: [WriteStatement], ordered: Bool) async throws(QueryError) {
         for statement in statements where !ordered || outcome.errors.isEmpty {
             try await router.makeWay(since: &turnBegan)
-            do throws(QueryError) { try check(statement) } catch {
+            do throws(QueryError) {
+                try await router.hereOrApart(reading: statement.document.byteCount, context) {
+                    [operation, variables] () throws(QueryError) in try Self.check(statement, of: operation, variables)
+                }
+            } catch {
                 outcome.errors.append((statement.index, Router.writeError(statement.index, error)))
             }
         }
     }
 
-    private func check(_ statement: WriteStatement) throws(QueryError) {
+    private static func check(
+        _ statement: WriteStatement, of operation: GroupOperation, _ variables: Document?
+    ) throws(QueryError) {
         var context = QueryContext(variables: variables?.map { ($0.name.string, $0.value) } ?? [])
         context.collation = try statement.collation.flatMap { (given) throws(QueryError) in try Collation.parse(given) }
         _ = try Filter(parsing: statement.filter, context: context)
@@ -286,7 +292,8 @@ final class StatementWriter {
 
     /// Nothing matched a statement about many documents: the new one goes to the chunk of its `_id`.
     private func upsertOne(_ statement: WriteStatement) async throws(QueryError) {
-        let id = try router.upsertID(filter: statement.filter, update: statement.document["u"], variables: variables)
+        let id = try await router.upsertID(
+            filter: statement.filter, update: statement.document["u"], variables: variables, context)
         var document = statement.document(filter: statement.filter.and(id: id), upsert: true)
         document.set("multi", false)
         try await withOwners(creates: true) { (present, _) async throws(QueryError) in
