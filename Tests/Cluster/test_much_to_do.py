@@ -448,7 +448,7 @@ def test_F04_long_lists_and_costly_filters_where_no_group_looks_at_them(beside, 
     count = size(100_000, 400_000)
     sessions = [{"id": Binary(number.to_bytes(16), 4)} for number in range(count)]
     names = {"name": {"$in": ["much", "spread", *map(str, range(2 * count))]}}
-    # About a second for the one document that gets so far.
+    # Millions of additions for the one document that gets so far.
     inner = {"$sum": {"$range": [0, {"$add": ["$$this", {"$strLenCP": "$name"}]}]}}
     costly = {"name": "spread", "$expr": {"$sum": {"$map": {"input": {"$range": [0, 3_000]}, "in": inner}}}}
     db.create_collection("spread", placement="spread")
@@ -617,7 +617,7 @@ def test_F08_a_thundering_herd(beside, db):
 
 
 SCAN = {"filter": {"text": {"$regex": "y"}}}
-# Each takes a millisecond or two, which is too little to be cut. Each spends that time in another part of a node.
+# Each is too short to be cut, and spends its time in another part of a node.
 SMALL_REQUESTS = {
     "scans": {"find": "documents", **SCAN},
     "pages of all groups": {"find": "spread", **SCAN, "sort": {"n": 1}, "limit": 5},

@@ -30,7 +30,7 @@ package final class EventLoopTaskExecutor: TaskExecutor {
     /// Begins work of an actor of the loop as a job of this executor, which goes on until it has to wait.
     ///
     /// A task that begins on the actor runs as a job of the loop's own executor. The runtime then finds at each `await`
-    /// that it is not where it prefers to be, and sends it through the loop's queue: twelve times for a point read.
+    /// that it is not where it prefers to be, and sends it through the loop's queue.
     package func start(
         @_inheritActorContext _ work: @escaping @Sendable @isolated(any) () async -> Void
     ) -> Task<Void, Never> {
