@@ -140,6 +140,7 @@ struct OrderedTree: ~Copyable {
             return insertSlot(entry, child: nil, at: found.slot, in: node)
         }
         let slot = found.isEqual ? found.slot &+ 1 : found.slot
+        if node.level == 1 { node.child(at: slot).prefetchLeaf() }
         guard let split = insert(entry, key, version, into: node.child(at: slot)) else { return nil }
         return insertSlot(split.separator, child: split.right, at: slot, in: node)
     }
@@ -191,6 +192,7 @@ struct OrderedTree: ~Copyable {
         while node.level > 0 {
             let found = node.search(key, version)
             node = node.child(at: found.isEqual ? found.slot &+ 1 : found.slot)
+            node.prefetchPrefixes()
         }
         return normalized(Position(node: node, slot: node.search(key, version).slot))
     }
@@ -431,6 +433,24 @@ struct TreeNode {
     func setChild(_ child: TreeNode, at slot: Int) {
         unsafe address.storeBytes(
             of: child.address, toByteOffset: Self.childrenOffset &+ 8 &* slot, as: UnsafeMutableRawPointer.self)
+    }
+
+    /// For a single search, which would wait for these lines one after the other.
+    @inline(__always)
+    func prefetchPrefixes() {
+        for offset in stride(from: 0, through: Self.entriesOffset, by: 64) { unsafe cairn_prefetch(address + offset) }
+    }
+
+    /// The same for an insertion, which moves entries, too.
+    @inline(__always)
+    func prefetchLeaf() {
+        for offset in stride(from: 0, to: Self.leafBytes, by: 64) { unsafe cairn_prefetch_to_write(address + offset) }
+    }
+
+    /// False if the node itself shows that the entry at `slot` has another key, which spares a wait for the entry.
+    @inline(__always)
+    func mayHave(_ key: BorrowedBytes, at slot: Int) -> Bool {
+        key.count >= sharedCount && prefix(at: slot) == key.prefix64(at: sharedCount)
     }
 
     /// The first slot whose entry is at or after `key` at `version`.

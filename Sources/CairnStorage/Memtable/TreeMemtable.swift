@@ -16,12 +16,22 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
     private var rangeBytes = 0
     /// Of the batches whose long values it shares.
     private var sharedBytes = 0
+    /// ``byteCount``. Each write asks for it twice, and would wait for readers each time.
+    private let usedBytes = Atomic(0)
     private var fragments: RangeTombstones?
     private let hasRanges = Atomic<Bool>(false)
     private let lentValues = LentValues()
 
     init(reserve: ChunkReserve? = nil) {
         tree = OrderedTree(reserve: reserve)
+        publish()
+    }
+
+    /// To be called under the lock after each change.
+    @inline(__always)
+    private func publish() {
+        usedBytes.store(tree.arena.usedBytes + rangeBytes + sharedBytes, ordering: .relaxed)
+        changes.store(tree.changes, ordering: .releasing)
     }
 
     @inline(__always)
@@ -36,7 +46,7 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
         lock.withLock { _ in
             precondition(!isFrozen.load(ordering: .relaxed), "insert into a frozen memtable")
             tree.insert(kind, key, value, version: version)
-            changes.store(tree.changes, ordering: .releasing)
+            publish()
         }
     }
 
@@ -44,14 +54,17 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
         batch.forEach { operation in
             if case .put(_, let value) = operation, value.count >= WriteBatch.longValueBytes { lentValues.keep(value) }
         }
-        lock.withLock { _ in sharedBytes += batch.byteCount }
+        lock.withLock { _ in
+            sharedBytes += batch.byteCount
+            publish()
+        }
         batch.forEachBorrowed { _, kind, key, value in
             guard value.count >= WriteBatch.longValueBytes else { return insert(kind, key, value, version: version) }
             lock.withLock { _ in
                 precondition(!isFrozen.load(ordering: .relaxed), "insert into a frozen memtable")
                 // Safety: `lentValues` holds the batch's array, which neither moves nor changes while it is shared.
                 tree.insert(key, pointingTo: value, version: version)
-                changes.store(tree.changes, ordering: .releasing)
+                publish()
             }
         }
     }
@@ -63,13 +76,14 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
             rangeBytes += tombstone.from.count + tombstone.to.count + 64
             if fragments?.insertDisjoint(tombstone) == false { fragments = nil }
             hasRanges.store(true, ordering: .releasing)
+            publish()
         }
     }
 
     func find(_ key: BorrowedBytes, at version: UInt64) -> (entry: FoundEntry?, deletedAt: UInt64) {
         var found: TreeEntry?
         guarded {
-            if let position = tree.lowerBound(key, version) {
+            if let position = tree.lowerBound(key, version), position.node.mayHave(key, at: position.slot) {
                 let entry = position.node.entry(at: position.slot)
                 if entry.key.isEqual(to: key) { found = entry }
             }
@@ -118,7 +132,7 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
 
     func freeze() { lock.withLock { _ in isFrozen.store(true, ordering: .releasing) } }
 
-    var byteCount: Int { guarded { tree.arena.usedBytes + rangeBytes + sharedBytes } }
+    var byteCount: Int { usedBytes.load(ordering: .relaxed) }
     var reservedBytes: Int { guarded { tree.arena.reservedBytes + sharedBytes } }
     var entryCount: Int { guarded { tree.count } }
 
