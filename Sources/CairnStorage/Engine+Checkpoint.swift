@@ -25,6 +25,8 @@ extension Engine {
             for table in tables.all {
                 let file = FileName.table(table.description.number)
                 let (source, copy) = (file.path(in: directory), file.path(in: target))
+                let name = String(copy.dropFirst(target.count + 1))
+                lent.tables[name] = table
                 do throws(FileError) {
                     if lends {
                         try fileSystem.link(source, to: copy)
@@ -33,8 +35,7 @@ extension Engine {
                     }
                 } catch {
                     guard lends, error.code == .unsupported else { throw error }
-                    lent.paths[String(copy.dropFirst(target.count + 1))] = source
-                    lent.tables.append(table)
+                    lent.paths[name] = source
                 }
             }
             // Starting the manifest syncs the directory before CURRENT appears in it, and after.
@@ -51,11 +52,18 @@ extension Engine {
     }
 }
 
-/// Tables that belong to a checkpoint and are not in its directory. Their files stay for as long as this value lives.
+/// The tables of a checkpoint. The engine keeps their files for as long as this value lives.
 public struct LentTables: Sendable {
-    /// Where each is, by the name that it has in the checkpoint.
+    /// Where those are that the checkpoint's directory lacks, by the names that they would have there.
     public fileprivate(set) var paths: [String: String] = [:]
-    fileprivate var tables: [Table] = []
+    fileprivate var tables: [String: Table] = [:]
 
     public init() {}
+
+    package func isTable(_ name: String) -> Bool { tables[name] != nil }
+
+    /// Reads all blocks of a table from the disk. Blocks; not for event loops.
+    ///
+    /// - Throws: ``StorageError`` with code `corruption` and the place of the first damage.
+    package func checkBlocks(of name: String) throws(StorageError) { try tables[name]?.reopened().checkBlocks() }
 }

@@ -55,7 +55,7 @@ extension Engine {
         try checkOpen()
         for table in view.withLock({ $0.tables.all }) {
             try checkOpen()
-            try table.verify()
+            try table.reopened().verify()
         }
     }
 }

@@ -101,12 +101,54 @@ struct SnapshotTransferTests {
     @Test("a sync that fails on another thread is reported, and none follows it")
     func failedSync() throws {
         let background = ManualBackgroundExecutor()
-        let syncs = SnapshotSyncs(background: background)
+        let syncs = SnapshotJobs(background: background)
         syncs.add { () throws(FileError) in throw FileError(.io, .synchronize, path: "a") }
         syncs.add { Issue.record("it went on") }
         #expect(try syncs.pending() == 2)
         background.runAll()
         #expect(throws: FileError.self) { try syncs.pending() }
+    }
+
+    @Test("B28: a snapshot is completed only if its tables were sound", arguments: [nil, 0, 1] as [Int?], [false, true])
+    func B28_damageDoesNotSpread(damaged: Int?, comesDuringTransfer: Bool) throws {
+        let (disk, background) = (SimulatedFileSystem(seed: 1), ManualBackgroundExecutor())
+        let engine = try Engine.open(
+            directory: "tablet", fileSystem: disk, options: EngineOptions(), background: ManualBackgroundExecutor())
+        defer { try? engine.close() }
+        var random = SeededGenerator(seed: 28)
+        for _ in 0..<2 {
+            var batch = WriteBatch()
+            for _ in 0..<200 { batch.put(random.bytes(8), random.bytes(100)) }
+            try engine.write(batch)
+            try engine.flush()
+        }
+        let (_, lent) = try engine.checkpoint(into: "source", lends: true)
+        let tables = try disk.list("source").filter(lent.isTable)
+        let sender = try SnapshotSender(
+            peer: NodeID(2), transfer: transfer, metadata: metadata, directory: "source", lent: lent, fileSystem: disk,
+            options: options(), background: background, now: 1)
+        var (received, budget) = (UInt64(0), UInt64.max)
+        func pump(times: Int) throws {
+            for _ in 0..<times {
+                sender.acknowledge(received, now: 1)
+                try sender.pump(now: 1, budget: &budget) {
+                    if case .chunk(_, _, _, _, _, let bytes) = $0 { received += UInt64(bytes.count) }
+                }
+            }
+        }
+        try pump(times: comesDuringTransfer ? 5 : 0)
+        background.runAll()
+        if let damaged { try disk.flipBit(2, ofByte: 15_000, in: "tablet/" + tables[damaged]) }
+        try pump(times: 500)
+        #expect(try received == tables.map { try disk.size(of: "source/" + $0) }.reduce(0, +))
+        background.runAll()
+        if damaged == nil {
+            try pump(times: 50)
+        } else {
+            let error = #expect(throws: FileError.self) { try pump(times: 50) }
+            #expect(error?.code == .corruption)
+        }
+        #expect((received == sender.totalBytes) == (damaged == nil))
     }
 
     @Test("a receiver that forgot the transfer gets it from the start")

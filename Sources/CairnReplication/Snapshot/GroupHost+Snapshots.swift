@@ -104,7 +104,7 @@ extension GroupHost {
             }
             let sender = try SnapshotSender(
                 peer: peer, transfer: transfer, metadata: metadata, directory: path, lent: lent,
-                fileSystem: fileSystem, options: options, now: now)
+                fileSystem: fileSystem, options: options, background: background, now: now)
             replica.senders.append(sender)
             replica.refills[peer] = sender.totalBytes
             pump(sender, of: replica)

@@ -19,7 +19,7 @@ final class SnapshotReceiver {
     private let fileSystem: any FileSystem
     private let files: [SnapshotFile]
     private let syncBytes: UInt64
-    private let syncs: SnapshotSyncs
+    private let syncs: SnapshotJobs
     /// With so many waiting, chunks are ignored as if they were lost.
     private static let syncsMax = 64
     private var isFinishing = false
@@ -42,7 +42,7 @@ final class SnapshotReceiver {
         self.totalBytes = files.reduce(0) { $0 &+ $1.byteCount }
         self.fileSystem = fileSystem
         self.syncBytes = syncBytes
-        syncs = SnapshotSyncs(background: background)
+        syncs = SnapshotJobs(background: background)
         self.lastHeard = now
         try fileSystem.createDirectory(directory)
     }

@@ -7,6 +7,9 @@ import CairnStorage
 /// The files are one long row of bytes. The sender runs at most a window ahead of what the receiver acknowledged, and goes
 /// back to the acknowledged byte when nothing is heard for a while, so a lost frame costs a window and not the
 /// transfer. It owns its checkpoint's directory until ``removeFiles()``.
+///
+/// Tables go first, and each is checked here once the receiver has it. The other files, without which nothing is
+/// installed, wait for all checks. So damage that nobody has met does not spread, even if it came during the transfer.
 final class SnapshotSender {
     let peer: NodeID
     let transfer: SnapshotTransfer
@@ -20,6 +23,12 @@ final class SnapshotSender {
     private let files: [SnapshotFile]
     /// Where each file begins in the row of bytes.
     private let starts: [UInt64]
+    private let tableCount: Int
+    private let checks: SnapshotJobs
+    /// So many tables were given to `checks`.
+    private var checksBegun = 0
+    /// With more that are not done the transfer waits, or it would be silent for too long at its end.
+    private static let pendingChecksMax = 4
     private let options: GroupHostOptions
     private var sent: UInt64 = 0
     private var begun = false
@@ -30,7 +39,8 @@ final class SnapshotSender {
     /// - Parameter directory: with `lent`, a complete checkpoint as of `metadata`.
     init(
         peer: NodeID, transfer: SnapshotTransfer, metadata: SnapshotMetadata, directory: String,
-        lent: LentTables = LentTables(), fileSystem: any FileSystem, options: GroupHostOptions, now: UInt64
+        lent: LentTables = LentTables(), fileSystem: any FileSystem, options: GroupHostOptions,
+        background: (any BackgroundExecutor)? = nil, now: UInt64
     ) throws(FileError) {
         self.peer = peer
         self.transfer = transfer
@@ -42,7 +52,10 @@ final class SnapshotSender {
         var files: [SnapshotFile] = []
         var starts: [UInt64] = []
         var total: UInt64 = 0
-        for name in try fileSystem.list(directory) + lent.paths.keys.sorted() {
+        let names = try fileSystem.list(directory) + lent.paths.keys.sorted()
+        tableCount = names.count(where: lent.isTable)
+        checks = SnapshotJobs(background: background)
+        for name in names.filter(lent.isTable) + names.filter({ !lent.isTable($0) }) {
             let byteCount = try fileSystem.size(of: lent.paths[name] ?? directory + "/" + name)
             files.append(SnapshotFile(name: name, byteCount: byteCount))
             starts.append(total)
@@ -72,6 +85,7 @@ final class SnapshotSender {
         acknowledged = 0
         sent = 0
         lastSent = 0
+        checksBegun = 0
     }
 
     /// Whether the receiver was silent for so long that the transfer has failed.
@@ -94,8 +108,12 @@ final class SnapshotSender {
             lastSent = now
             send(.begin(transfer, metadata, files: files, keys: fileSystem.keyring?.keys ?? []))
         }
+        checkReceivedTables()
+        let pending = try checks.pending()
+        guard pending <= Self.pendingChecksMax else { return }
         while budget > 0, sent < totalBytes, sent - acknowledged < options.snapshotWindowBytes {
             let file = fileIndex(at: sent)
+            guard file < tableCount || (checksBegun == tableCount && pending == 0) else { return }
             let offset = sent - starts[file]
             let count = Int(min(UInt64(options.snapshotChunkBytes), files[file].byteCount - offset))
             let bytes = try handle(file).read(at: offset, count: count)
@@ -106,6 +124,17 @@ final class SnapshotSender {
             sent += UInt64(count)
             budget -= min(budget, UInt64(count))
             lastSent = now
+        }
+    }
+
+    private func checkReceivedTables() {
+        while checksBegun < tableCount, starts[checksBegun] + files[checksBegun].byteCount <= acknowledged {
+            checks.add { [lent, name = files[checksBegun].name] () throws(FileError) in
+                do throws(StorageError) { try lent.checkBlocks(of: name) } catch {
+                    throw FileError(error.code == .corruption ? .corruption : .io, .read, path: name, reason: "\(error)")
+                }
+            }
+            checksBegun += 1
         }
     }
 

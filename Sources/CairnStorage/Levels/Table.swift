@@ -51,7 +51,7 @@ final class Table: Sendable {
         if let reader = opened.withLock({ $0 }) { return reader }
         if mode == .cacheOnly { throw StorageError(.wouldNeedDisk, "the table is not open", file: path) }
         // Two threads may open it at once; one of the readers is then dropped.
-        let fresh = try TableReader(description, path: path, fileSystem: fileSystem, cache: cache)
+        let fresh = try reopened()
         return opened.withLock { opened in
             if let opened { return opened }
             opened = fresh
@@ -59,8 +59,8 @@ final class Table: Sendable {
         }
     }
 
-    /// Reads all of the file. It is opened anew, because an open table has its index and its filter in memory.
-    func verify() throws(StorageError) {
-        try TableReader(description, path: path, fileSystem: fileSystem, cache: cache).verify()
+    /// A reader that has read the index and the filter anew; the usual one has had them in memory for long.
+    func reopened() throws(StorageError) -> TableReader {
+        try TableReader(description, path: path, fileSystem: fileSystem, cache: cache)
     }
 }

@@ -218,6 +218,17 @@ final class TableReader: Sendable {
         return block
     }
 
+    /// Reads every block for its checksum, without a look at the entries. O(table).
+    func checkBlocks() throws(StorageError) {
+        guard let index = try makeIndexIterator() else { return }
+        try index.seekToFirst()
+        while index.isValid {
+            guard let handle = Self.handle(index.lentValue) else { throw malformed(indexOffset) }
+            _ = try block(handle, .none)
+            try index.next()
+        }
+    }
+
     /// Reads every block and says which entry, if any, is out of order: what a scrub does. O(table).
     func verify() throws(StorageError) {
         let iterator = makeIterator(.none)

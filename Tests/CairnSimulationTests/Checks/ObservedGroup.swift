@@ -2,6 +2,7 @@ import CairnRaft
 import CairnReplica
 import CairnReplication
 import CairnSharding
+import CairnStorage
 
 /// A group's state machine with a witness beside it.
 final class ObservedGroup: ReplicatedStateMachine {
@@ -37,6 +38,9 @@ final class ObservedGroup: ReplicatedStateMachine {
     }
 
     func checkpoint(into directory: String) throws -> LogIndex { try group.checkpoint(into: directory) }
+    func lendCheckpoint(into directory: String) throws -> (LogIndex, LentTables) {
+        try group.lendCheckpoint(into: directory)
+    }
     func install(from directory: String) throws { try group.install(from: directory) }
     func scrub() { group.scrub() }
     /// Tablets are small here, and snapshots are to wait for flushes all the same.

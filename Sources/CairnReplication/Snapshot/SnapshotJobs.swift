@@ -3,8 +3,9 @@ import CairnStorage
 import DequeModule
 import Synchronization
 
-/// The syncs of one incoming snapshot, done one after the other away from the loop. None follows one that failed.
-final class SnapshotSyncs: Sendable {
+/// The syncs of an incoming snapshot or the checks of an outgoing one, done one after the other away from the loop.
+/// None follows one that failed.
+final class SnapshotJobs: Sendable {
     typealias Step = @Sendable () throws(FileError) -> Void
 
     private struct State {
