@@ -61,8 +61,20 @@ func bytesAreEqual(_ left: ArraySlice<UInt8>, _ right: ArraySlice<UInt8>) -> Boo
 }
 
 /// True if the slice holds exactly the UTF-8 of `string`. Makes no copy of a native string.
-@usableFromInline
+///
+/// Each case of a `switch` over a field's name comes here. The compiler knows a literal's length, so most cases cost
+/// no call.
+@inlinable
+@inline(__always)
 func bytesAreEqual(_ left: ArraySlice<UInt8>, _ right: String) -> Bool {
+    left.endIndex &- left.startIndex == right.utf8.count && spells(left, right)
+}
+
+/// The comparison itself. It frees nothing, so its callers need not retain the slice around each call.
+@usableFromInline
+@inline(never)
+@_effects(releasenone)
+func spells(_ left: ArraySlice<UInt8>, _ right: String) -> Bool {
     let utf8 = right.utf8
     guard left.count == utf8.count else { return false }
     let fast = unsafe utf8.withContiguousStorageIfAvailable { b in

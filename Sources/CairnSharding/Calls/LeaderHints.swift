@@ -29,7 +29,7 @@ struct LeaderHints {
     }
 
     mutating func note(leader: NodeID, of group: GroupID) {
-        guard candidates[group]?.contains(leader) == true else { return }
+        guard believed[group] != leader, candidates[group]?.contains(leader) == true else { return }
         believed[group] = leader
     }
 

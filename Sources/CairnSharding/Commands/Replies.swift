@@ -67,15 +67,14 @@ extension Router {
     static func cursorReply(
         id: Int64, namespace: String, batch: [Document], isFirst: Bool, token: Document? = nil
     ) -> Document {
-        var builder = DocumentBuilder()
-        builder.reserve(batch.reduce(256) { $0 + $1.byteCount + 8 })
+        var builder = DocumentBuilder(capacity: batch.reduce(256) { $0 + $1.byteCount + 8 })
         builder.appendDocument("cursor") { cursor in
             cursor.appendArray(isFirst ? "firstBatch" : "nextBatch") { array in
                 for document in batch { array.append(document) }
             }
             if let token { cursor.append("postBatchResumeToken", token) }
             cursor.append("id", .int64(id))
-            cursor.append("ns", .string(BSONString(namespace)))
+            cursor.append("ns", namespace)
         }
         builder.append("ok", .double(1))
         return builder.finish()
