@@ -59,6 +59,8 @@ class Suite:
         report.unlink(missing_ok=True)
         done = subprocess.run(
             [*within, self.python, "-m", "pytest", "-q", "--maxfail=0",
+             # A client that one test leaves open would fail the test in which the garbage collector finds it.
+             "-W", "ignore:Unclosed MongoClient:ResourceWarning",
              "-p", "no:cacheprovider", "--timeout", "120", "--tb=short", f"--junitxml={report}", file],
             cwd=self.folder, env={**os.environ, **environment}, text=True, stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT, timeout=seconds)

@@ -129,11 +129,13 @@ class Sampler(threading.Thread):
     def __init__(self, cluster, outcome):
         super().__init__(daemon=True)
         self.cluster, self.outcome, self.stopped = cluster, outcome, threading.Event()
+        # Short while faults last: a node that is cut off would hold up the questions to the others.
+        self.patience = 0.4
 
     def run(self):
         while not self.stopped.wait(SAMPLE_SECONDS):
-            moment = history.now()
-            self.outcome.leaders.append((moment - self.outcome.began, self.cluster.leaders_in(self.cluster.statuses(0.4))))
+            leaders = self.cluster.leaders_in(self.cluster.statuses(self.patience))
+            self.outcome.leaders.append((history.now() - self.outcome.began, leaders))
 
     def stop(self):
         self.stopped.set()
@@ -231,6 +233,8 @@ class Run:
             with contextlib.suppress(Trouble):
                 cluster.mend()
         self.mended = history.now() - outcome.began
+        # The groups of a node that is late with a handshake and a login would seem to have no leader.
+        self.sampler.patience = 3.0
         self.wait_until(outcome.began + self.mended + AFTERMATH_SECONDS * slowness())
         self.workers.stop()
         self.sampler.stop()
