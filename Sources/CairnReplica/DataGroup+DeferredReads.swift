@@ -12,7 +12,10 @@ extension DataGroup {
     func runDeferred(_ read: DeferredRead, for waiting: Waiting) {
         let readers = readers!
         let token = waiting.request.token
-        if let token, let interruption = read.interruption { running[token] = interruption }
+        if let token, let interruption = read.interruption {
+            running[token] = interruption
+            if interruptedEarly.contains(token) { interruption.raise() }
+        }
         let clock = readers.monotonicClock
         let isOverdue = waiting.deadline.map { deadline in { @Sendable in clock() >= deadline } }
         let holdsRoom = read.holdsRoom
@@ -56,7 +59,7 @@ extension DataGroup {
         }
         let paused = room.pausedWrite(token: token)
         paused?.isInterrupted = true
-        if let paused { room.wake { $0 === paused } }
+        if let paused { room.wake { $0 === paused } } else { interruptedEarly.insert(token) }
         return InterruptBody.reply(wasFound: paused != nil)
     }
 

@@ -11,6 +11,7 @@ extension DataGroup {
     public var isIdle: Bool {
         room.count == 0 && deliveries.isEmpty && inFlight.isEmpty && !database.hasProposal
             && resumesAfter.rawValue != .max && room.watchCount == 0 && !database.hasEndedTransactions
+            && readsPutOff.isEmpty
     }
 
     /// Whether neither this group nor its log has anything left to do for a request that was given to
@@ -93,7 +94,10 @@ extension DataGroup {
 
     /// Gives all answers, for a replica that gets no flush any more.
     func deliver() {
-        while let delivery = deliveries.popFirst() { delivery() }
+        repeat {
+            while let delivery = deliveries.popFirst() { delivery() }
+            dismissReadsPutOff()
+        } while !deliveries.isEmpty
     }
 
     private func deliverSome() {
@@ -200,7 +204,7 @@ extension DataGroup {
     private func runParked() {
         guard room.waitsForTerm, database.isLeading else { return }
         let began = clock.nanoseconds
-        while hasTime(since: began), let waiting = room.nextForTerm() {
+        while hasTime(since: began), let waiting = room.nextForTerm(now: clock.nanoseconds) {
             if let reason = interruption(of: waiting) ?? lateness(of: waiting) {
                 finish(waiting, .failure(reason))
             } else {

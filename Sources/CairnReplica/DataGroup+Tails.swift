@@ -40,7 +40,9 @@ extension DataGroup {
             isMet: { [database] in database.cappedNext(request.collection).map { $0 != next } ?? false },
             resume: { [weak self] ending in
                 guard let self, ending != .late else { return completion(.success(nothing)) }
-                executeTail(request, until: end, completion)
+                // One insertion may wake thousands, and the group's other answers are not to wait behind them.
+                guard clock.isTurnOver else { return executeTail(request, until: end, completion) }
+                putOff(request, completion) { $0.executeTail(request, until: end, completion) }
             })
         // The read may have been made elsewhere, while insertions were applied here.
         guard !watch.isMet() else { return later { watch.resume(.met) } }

@@ -61,6 +61,11 @@ public final class DataGroup {
     var looksAtBlocked = false
     /// Reads that are under way among the readers, by the numbers that routers gave them.
     var running: [UInt64: Interruption] = [:]
+    /// The last numbers that were to be interrupted and not found. Their reads may still wait in some queue.
+    var interruptedEarly = RecentTokens()
+    var readsPutOff = FairQueue<CollectionID, ReadPutOff>()
+    /// Whether those have their place among the loop's work.
+    var comesBackToReads = false
     /// Answers to be given at the next flush.
     var deliveries: Deque<() -> Void> = []
     /// Entries of this term that are not applied, oldest first.
@@ -190,11 +195,12 @@ public final class DataGroup {
         if !request.operation.isWrite, isSlow(request), clock.isTurnOver {
             // Many may ask for large documents at once, and each answer takes a while to put together. Quick questions
             // do not wait behind them.
-            return clock.afterOthers { [weak self] in
-                guard let self else { return completion(.failure(.unavailable("the node is shutting down"))) }
-                carryOut(request, completion: completion)
-            }
+            return putOff(request, completion) { $0.start(request, completion) }
         }
+        start(request, completion)
+    }
+
+    private func start(_ request: GroupRequest, _ completion: @escaping (Result<GroupReply, GroupFailure>) -> Void) {
         if let patience = patience(of: request) {
             return executeTail(request, until: clock.nanoseconds &+ patience, completion)
         }

@@ -16,7 +16,7 @@ struct WaitingRoom {
         /// That position of the tip is applied. Then the answer is given, or without one the request is evaluated
         /// again.
         case applied(TipPosition, answer: GroupAnswer? = nil, wrote: Bool = false)
-        /// Writes can be evaluated in this term, and the loop has time for one.
+        /// Writes can be evaluated in this term, and the loop has time for one. Collections take turns.
         case term
         /// Others have had their turn, so a large write may do its next share.
         case turn
@@ -59,7 +59,7 @@ struct WaitingRoom {
     private(set) var count = 0
     private var byteCount = 0
     private var held: Deque<Held> = []
-    private var forTerm: Deque<Waiting> = []
+    private var forTerm = FairQueue<CollectionID, Waiting>()
     private var forTurn: Deque<Waiting> = []
     private var forRoom: Deque<Waiting> = []
     private var forIndex: Deque<(index: LogIndex, waiting: Waiting)> = []
@@ -93,7 +93,7 @@ struct WaitingRoom {
             // Kept in the order of arrival: an answer behind one that rests on more waits a moment longer than it must.
             let position = max(position, held.last?.position ?? 0)
             held.append(Held(position: position, waiting: waiting, answer: answer, wrote: wrote))
-        case .term: forTerm.append(waiting)
+        case .term: forTerm.append(waiting, to: waiting.request.collection)
         case .turn: forTurn.append(waiting)
         case .index(let index): forIndex.append((index, waiting))
         case .end(let id): forTransaction[id, default: []].append(waiting)
@@ -118,7 +118,7 @@ struct WaitingRoom {
 
     var waitsForTerm: Bool { !forTerm.isEmpty }
 
-    mutating func nextForTerm() -> Waiting? { forTerm.popFirst() }
+    mutating func nextForTerm(now: UInt64) -> Waiting? { forTerm.popNext(now: now) }
 
     var countForTurn: Int { forTurn.count }
 
@@ -136,7 +136,9 @@ struct WaitingRoom {
     }
 
     /// Lets those go on that wait for a transaction, in the order in which they came.
-    mutating func wake(after id: SessionStamp) { forTerm += forTransaction.removeValue(forKey: id) ?? [] }
+    mutating func wake(after id: SessionStamp) {
+        for waiting in forTransaction.removeValue(forKey: id) ?? [] { seat(waiting, until: .term) }
+    }
 
     /// The same for some of those that wait for any.
     mutating func wake(where isMeant: (Waiting) -> Bool) {
@@ -144,7 +146,7 @@ struct WaitingRoom {
             let all = forTransaction[id] ?? []
             let staying = all.filter { !isMeant($0) }
             guard staying.count < all.count else { continue }
-            forTerm += all.filter(isMeant)
+            for waiting in all where isMeant(waiting) { seat(waiting, until: .term) }
             forTransaction[id] = staying.isEmpty ? nil : staying
         }
     }
@@ -176,8 +178,8 @@ struct WaitingRoom {
             defer { (held, forTurn, forRoom) = ([], [], []) }
             return held.map { ($0.waiting, true) } + (forTurn + forRoom).map { ($0, $0.isBegun) }
         case .office:
-            defer { (forTerm, forIndex) = ([], []) }
-            return forTerm.map { ($0, $0.isBegun) } + forIndex.map { ($0.waiting, false) }
+            defer { (forTerm, forIndex) = (FairQueue(), []) }
+            return forTerm.elements.map { ($0, $0.isBegun) } + forIndex.map { ($0.waiting, false) }
         }
     }
 
@@ -218,7 +220,7 @@ struct WaitingRoom {
     /// Traps unless the invariants hold, and nobody waits for what the replica has lost. O(requests).
     func checkInvariants(hasTip: Bool, hasOffice: Bool) {
         let seated =
-            held.map(\.waiting) + forTerm + forTurn + forRoom + forIndex.map(\.waiting)
+            held.map(\.waiting) + forTerm.elements + forTurn + forRoom + forIndex.map(\.waiting)
             + forTransaction.values.joined()
         precondition(Set(seated.map(ObjectIdentifier.init)).count == seated.count, "a request is in two queues")
         precondition(seated.count <= count, "\(seated.count) requests wait, and \(count) are counted")

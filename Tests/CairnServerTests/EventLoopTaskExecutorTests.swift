@@ -64,6 +64,22 @@ private enum Thread {
         #expect(await resident.count == 200)
     }
 
+    /// Each request has one, which only its task holds.
+    @Test func anExecutorLivesAsLongAsItsTaskAndNoLonger() async throws {
+        weak var executor: EventLoopTaskExecutor?
+        let (gate, opening) = AsyncStream<Void>.makeStream()
+        do {
+            let made = EventLoopTaskExecutor(MultiThreadedEventLoopGroup.singleton.next())
+            executor = made
+            _ = made.start { for await _ in gate {} }
+        }
+        try await Task.sleep(for: .milliseconds(50))
+        #expect(executor != nil)
+        opening.finish()
+        for _ in 0..<6_000 where executor != nil { try await Task.sleep(for: .milliseconds(10)) }
+        #expect(executor == nil)
+    }
+
     @Test func aCallThatWaitsForNothingDoesNotGoThroughTheQueue() async throws {
         let resident = Resident(MultiThreadedEventLoopGroup.singleton.next())
         #expect(try await resident.callsBeforeQueuedWork(of: 20) == 20)

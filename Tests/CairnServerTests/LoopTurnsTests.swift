@@ -35,7 +35,7 @@ import Testing
         try await group.shutdownGracefully()
     }
 
-    @Test func F08_stepsThatAreDueTogetherAreSpreadOverTurnsAndANewOneOvertakesThem() async throws {
+    @Test func F08_stepsThatAreDueTogetherAreSpreadOverTurnsAndOneOfAnotherKindOvertakesThem() async throws {
         let observer = LoopTurns.Observer()
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1, metricsDelegate: observer)
         let eventLoop = group.next()
@@ -53,8 +53,10 @@ import Testing
             }
             func begin() {
                 guard turns.number > 0 else { return turns.afterOthers(begin) }
-                for name in 0..<herd { LoopTurns.runOrPutOff { work(name) } }
-                turns.afterOthers { work(newcomer) }
+                let lanes = [false, true].map { Lane.command("find", database: "d", collection: "c", isByID: $0) }
+                for name in 0..<herd - 1 { LoopTurns.runOrPutOff(in: lanes[0]) { work(name) } }
+                LoopTurns.runOrPutOff(in: lanes[1]) { work(newcomer) }
+                turns.afterOthers { LoopTurns.runOrPutOff(in: lanes[0]) { work(herd - 1) } }
             }
             begin()
             return done.futureResult

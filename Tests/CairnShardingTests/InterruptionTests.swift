@@ -94,6 +94,37 @@ import Testing
         #expect(meter.end == .interruption)
     }
 
+    @Test func anInterruptionThatOvertakesItsReadEndsIt() async throws {
+        let replica = cluster.group(1).replica
+        let descriptor = try #require(
+            try await cluster.routers[0].collection(Namespace(database: "test", collection: "c"), .endless))
+        replica.execute(GroupRequest(.interrupt, collection: .system, body: ["token": .int64(77)])) { _ in }
+        var request = GroupRequest(
+            .find, collection: descriptor.id, epoch: descriptor.epoch, body: ["filter": ["a": 1]])
+        var ended: [UInt64: Bool] = [:]
+        for token in [UInt64(77), 78] {
+            request.token = token
+            replica.execute(request) {
+                ended[token] = if case .failure(.error(let error)) = $0 { error.code == .interrupted } else { false }
+            }
+        }
+        try cluster.group(1).settle()
+        #expect(ended == [77: true, 78: false])
+    }
+
+    @Test func aGroupThatIsClosedAnswersTheReadsThatItHasPutOff() throws {
+        let replica = cluster.group(1).replica
+        var failures = 0
+        replica.putOff(GroupRequest(.find, collection: .system)) {
+            if case .failure(.unavailable) = $0 { failures += 1 }
+        } resume: { _ in
+            Issue.record("a closed tablet is read")
+        }
+        #expect(!replica.isIdle)
+        try replica.close()
+        #expect(failures == 1 && replica.readsPutOff.isEmpty)
+    }
+
     @Test func aGroupEndsTheReadThatItIsToldOf() async throws {
         let replica = cluster.group(1).replica
         let descriptor = try #require(

@@ -636,6 +636,8 @@ def herd_of(count, cluster):
         herd = [BareConnection(cluster.base + number % cluster.size, "much") for number in range(count)]
         for connection in herd:
             stack.callback(connection.socket.close)
+            # With Python's own timeout a socket would not wait for all of an answer.
+            connection.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", 150, 0))
         yield herd
 
 
@@ -829,6 +831,27 @@ def test_F04_changes_of_a_long_unique_array_happen_once_though_leaders_are_kille
         beside.cluster.wait_for_leaders()
     assert db.lists.find_one({"values": done[-1]})["turns"] == len(done)
     assert db.command("validate", "lists")["valid"]
+
+
+def test_F08_a_herd_is_answered_though_its_leader_is_killed_and_half_of_it_leaves(beside, db):
+    fill(db.documents, 1_500, text="x" * 50)
+    db.documents.insert_one({"_id": "last", "text": "y"})
+    home = int(beside.client.config.databases.find_one({"_id": "much"})["primary"][1:])
+    victim = beside.cluster.leaders()[home]
+    beside.is_settled = False
+    with herd_of(600, beside.cluster) as herd:
+        for connection in herd:
+            connection.socket.sendall(connection.message(SMALL_REQUESTS["scans"]) * 4)
+        for connection in herd[300:]:
+            connection.socket.close()
+        beside.cluster.run("kill", victim)
+        try:
+            for number, connection in enumerate(herd[:300]):
+                for _ in range(4 if number % beside.cluster.size + 1 != victim else 0):
+                    assert decode(connection.receive())["cursor"]["firstBatch"] == [{"_id": "last", "text": "y"}]
+        finally:
+            beside.cluster.run("start", victim)
+            beside.cluster.wait_for_leaders()
 
 
 def test_F01_a_bulk_write_whose_leader_is_killed_happens_once(beside, db):

@@ -90,9 +90,15 @@ final class HostedReplicas {
         _ request: GroupRequest, in group: GroupID, completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
     ) {
         // Writes wait for their turn in their group.
-        if !request.operation.isWrite, clock.turns.mustPutOff {
-            return clock.turns.putOff { [self] in execute(request, in: group, completion: completion) }
+        if !request.operation.isWrite, clock.turns.mustPutOff(in: Lane(request)) {
+            return clock.turns.putOff(in: Lane(request)) { [self] in start(request, in: group, completion) }
         }
+        start(request, in: group, completion)
+    }
+
+    private func start(
+        _ request: GroupRequest, in group: GroupID, _ completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
+    ) {
         if !request.groups.isEmpty, let jointReader { return jointReader.execute(request, completion: completion) }
         guard let replica = groups[group] else {
             return completion(.failure(.unavailable("group \(group.rawValue) has no replica on this node")))

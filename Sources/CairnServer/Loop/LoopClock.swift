@@ -85,8 +85,8 @@ final class LoopClock: RouterClock {
     }
 
     func runOrPutOff(_ step: @escaping () -> Void) {
-        guard turns.mustPutOff else { return step() }
-        turns.putOff { [self] in
+        guard turns.mustPutOff(in: .results) else { return step() }
+        turns.putOff(in: .results) { [self] in
             step()
             afterWork()
         }

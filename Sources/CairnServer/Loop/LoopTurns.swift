@@ -1,3 +1,4 @@
+import CairnReplica
 import DequeModule
 import NIOCore
 import NIOPosix
@@ -27,7 +28,7 @@ final class LoopTurns {
     /// Steps of handshakes. All of them have one place in ``waiting``, so that other work is not behind thousands.
     private var newcomers: Deque<() -> Void> = []
     /// Steps of requests for which a turn had no time. They have one place in ``waiting``, too.
-    private var backlog: Deque<() -> Void> = []
+    private var backlog = FairQueue<Lane, () -> Void>()
     /// When the backlog's share ends, while it is being worked off.
     private var backlogEnd: UInt64?
     /// With so many steps in the backlog no more are put off: the loop is slow to read its sockets instead.
@@ -118,33 +119,37 @@ final class LoopTurns {
         if !newcomers.isEmpty { afterOthers(admitSome) }
     }
 
-    /// Whether the next step of a request belongs in the backlog.
-    var mustPutOff: Bool {
+    /// Whether the next step of a request belongs in the backlog: the turn is overdue, or others of its kind are there.
+    /// The latter keeps turns short while a herd is worked off.
+    func mustPutOff(in lane: @autoclosure () -> Lane) -> Bool {
+        guard backlog.count < Self.backlogMax else { return false }
+        if !backlog.isEmpty, case let lane = lane(), lane.isOfOneKind, backlog.hasLane(lane) { return true }
         let now = LoopClock.monotonicNanoseconds
         // A step that has waited is not sent back to the end for what it leads to, unless that is much.
-        let isLate = backlogEnd.map { now > $0 + Self.nanosecondsMax } ?? isOverdue(now: now)
-        return isLate && backlog.count < Self.backlogMax
+        return backlogEnd.map { now > $0 + Self.nanosecondsMax } ?? isOverdue(now: now)
     }
 
-    /// Runs a step of a request in a later turn. Requests that come meanwhile go first.
-    func putOff(_ step: @escaping () -> Void) {
+    /// Runs a step of a request in a later turn, behind those of its lane.
+    func putOff(in lane: Lane, _ step: @escaping () -> Void) {
         if backlog.isEmpty, backlogEnd == nil { afterOthers(workOffBacklog) }
-        backlog.append(step)
+        backlog.append(step, to: lane)
     }
 
-    /// Runs a step of a request on the calling loop: at once, unless the turn is overdue.
-    static func runOrPutOff(_ step: @escaping () -> Void) {
-        guard let turns = unsafe ofThread.currentValue, turns.mustPutOff else { return step() }
-        turns.putOff(step)
+    /// Runs a step of a request on the calling loop: at once, unless it belongs in the backlog.
+    static func runOrPutOff(in lane: @autoclosure () -> Lane, _ step: @escaping () -> Void) {
+        guard let turns = unsafe ofThread.currentValue, turns.mustPutOff(in: lane()) else { return step() }
+        turns.putOff(in: lane(), step)
     }
 
     /// The backlog has a share of its own, or new requests would leave it one step a turn.
     private func workOffBacklog() {
-        let end = LoopClock.monotonicNanoseconds + Self.nanosecondsMax
+        var now = LoopClock.monotonicNanoseconds
+        let end = now + Self.nanosecondsMax
         backlogEnd = end
         for _ in 0..<backlog.count {
-            backlog.removeFirst()()
-            if LoopClock.monotonicNanoseconds > end { break }
+            backlog.popNext(now: now)?()
+            now = LoopClock.monotonicNanoseconds
+            if now > end { break }
         }
         backlogEnd = nil
         if !backlog.isEmpty { afterOthers(workOffBacklog) }

@@ -76,7 +76,7 @@ actor NodeLoop {
         self.shared = shared
         expirySleepSeconds = shared.configuration.expirySleepSeconds
         clock = LoopClock(eventLoop: eventLoop, turns: turns)
-        tasks = EventLoopTaskExecutor(eventLoop, admit: LoopTurns.runOrPutOff)
+        tasks = EventLoopTaskExecutor(eventLoop) { LoopTurns.runOrPutOff(in: .tasks, $0) }
         sessions = ClientSessions(loop: index)
         replicas = HostedReplicas(eventLoop: eventLoop, clock: clock, logger: shared.logger)
     }

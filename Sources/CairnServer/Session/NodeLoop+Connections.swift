@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnClient
 import CairnQuery
 import CairnSharding
 import CairnWire
@@ -28,13 +29,13 @@ extension NodeLoop {
         guard let connection = sessions.connections[id], !connection.isEnding else { return }
         sessions.traffic.requests += 1
         sessions.traffic.bytesIn += message.count
-        if connection.waiting.isEmpty, connection.isReady, !clock.turns.mustPutOff {
+        if connection.waiting.isEmpty, connection.isReady, !clock.turns.mustPutOff(in: .arrivals) {
             return begin(message, on: connection)
         }
         connection.enqueue(message)
         connection.adjustReading()
         // Otherwise something is under way that goes on with it.
-        if connection.isReady, connection.waiting.count == 1 { proceedInNextTurn(on: connection) }
+        if connection.isReady, connection.waiting.count == 1 { proceedInNextTurn(on: connection, in: .arrivals) }
     }
 
     /// The client sends what is no message: it gets the answers that it has a right to, and is let go.
@@ -80,10 +81,10 @@ extension NodeLoop {
         if connection.isEnding, !connection.isAnswering, connection.waiting.isEmpty { finish(connection) }
     }
 
-    private func proceedInNextTurn(on connection: ClientConnection) {
+    private func proceedInNextTurn(on connection: ClientConnection, in lane: Lane = .pipelined) {
         guard !connection.isPutOff else { return }
         connection.isPutOff = true
-        clock.turns.putOff { [self] in
+        clock.turns.putOff(in: lane) { [self] in
             connection.isPutOff = false
             proceed(on: connection)
         }
@@ -114,7 +115,8 @@ extension NodeLoop {
                 connection.isAnswering = false
                 return
             }
-            connection.task = tasks.start { await self.answer(request, on: connection) }
+            let steps = EventLoopTaskExecutor(eventLoop) { LoopTurns.runOrPutOff(in: Lane(request), $0) }
+            connection.task = steps.start { await self.answer(request, on: connection) }
         }
     }
 

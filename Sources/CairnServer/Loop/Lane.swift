@@ -1,0 +1,45 @@
+import CairnBSON
+import CairnSharding
+
+/// What steps have in common that wait behind each other in a loop's backlog.
+///
+/// A herd is many clients that run one line of a program. So requests are told apart by command, by collection, and by
+/// whether they ask for an `_id`.
+enum Lane: Hashable {
+    /// Messages that have not been looked at.
+    case arrivals
+    /// Those that came behind another one of their connection.
+    case pipelined
+    /// What other threads have found, and joint reads after their pause.
+    case results
+    /// Tasks of the node itself, and of long messages.
+    case tasks
+    case command(String, database: String, collection: BSONString?, isByID: Bool)
+    case groupRead(GroupOperation, CollectionID, isByID: Bool)
+
+    init(_ request: ClientRequest) {
+        let subject = request.name == "getMore" ? request.body["collection"] : request.body.first?.value
+        let collection: BSONString? = if case .string(let name)? = subject { name } else { nil }
+        self = .command(
+            request.name, database: request.database, collection: collection, isByID: request.body.asksForID)
+    }
+
+    init(_ request: GroupRequest) {
+        self = .groupRead(request.operation, request.collection, isByID: request.body.asksForID)
+    }
+
+    /// Whether its steps are of one kind, so that a new one has no reason to overtake them.
+    var isOfOneKind: Bool {
+        switch self {
+        case .command, .groupRead: true
+        case .arrivals, .pipelined, .results, .tasks: false
+        }
+    }
+}
+
+extension Document {
+    fileprivate var asksForID: Bool {
+        guard case .document(let filter)? = self["filter"], let first = filter.first else { return false }
+        return first.isNamed("_id") && first.type != .document
+    }
+}
