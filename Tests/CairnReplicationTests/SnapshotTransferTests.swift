@@ -109,7 +109,7 @@ struct SnapshotTransferTests {
         #expect(throws: FileError.self) { try syncs.pending() }
     }
 
-    @Test("B28: a snapshot is completed only if its tables were sound", arguments: [nil, 0, 1] as [Int?], [false, true])
+    @Test("B28: only a snapshot of sound tables is completed", arguments: [nil, 0, 1] as [Int?], [false, true])
     func B28_damageDoesNotSpread(damaged: Int?, comesDuringTransfer: Bool) throws {
         let (disk, background) = (SimulatedFileSystem(seed: 1), ManualBackgroundExecutor())
         let engine = try Engine.open(

@@ -131,7 +131,8 @@ final class SnapshotSender {
         while checksBegun < tableCount, starts[checksBegun] + files[checksBegun].byteCount <= acknowledged {
             checks.add { [lent, name = files[checksBegun].name] () throws(FileError) in
                 do throws(StorageError) { try lent.checkBlocks(of: name) } catch {
-                    throw FileError(error.code == .corruption ? .corruption : .io, .read, path: name, reason: "\(error)")
+                    let isDamage = error.code == .corruption
+                    throw FileError(isDamage ? .corruption : .io, .read, path: name, reason: "\(error)")
                 }
             }
             checksBegun += 1
