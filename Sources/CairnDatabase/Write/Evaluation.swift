@@ -18,6 +18,7 @@ public typealias TipPosition = UInt64
 
 /// What came of a request, and when it may be told.
 public struct Evaluation: Sendable {
+    /// The rare cases are indirect: every answer would be copied with their size.
     public enum Outcome: Sendable {
         /// Send this once ``Evaluation/restsOn`` is applied.
         case answer(GroupAnswer)
@@ -26,10 +27,10 @@ public struct Evaluation: Sendable {
         case again
         /// The write has done its share, and others are to have their turn: evaluate it again, with this, when they
         /// have had it and ``Evaluation/restsOn`` is applied.
-        case unfinished(PreparedWrite)
+        indirect case unfinished(PreparedWrite)
         /// Run this where waiting holds nobody up, and give what comes of it to ``GroupDatabase/conclude(_:_:)``; or else
         /// ``GroupDatabase/abandon(_:)`` it. Nothing was written. Only in mode `cacheOnly`.
-        case deferred(DeferredRead)
+        indirect case deferred(DeferredRead)
         /// Evaluate the same request again when ``GroupDatabase/takeEndedTransactions()`` names that transaction.
         case blocked(by: SessionStamp)
     }

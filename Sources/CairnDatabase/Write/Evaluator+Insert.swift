@@ -51,7 +51,7 @@ extension Evaluator {
     /// - Returns: which of them the engine does not have; nothing in mode `any`.
     /// - Throws: ``ReadLimit/Reached`` when one of them may be on the disk.
     private func lookAhead(_ keys: [[UInt8]?]) throws -> [Bool] {
-        guard !limit.mayUseDisk else { return [] }
+        guard !keys.isEmpty, !limit.mayUseDisk else { return [] }
         let view = view
         return try keys.map { key in try key.map { try view.applied($0[...]) == nil } ?? false }
     }
