@@ -6,9 +6,19 @@ extension Evaluator {
     func findAndModify(
         _ request: GroupRequest, _ collection: CollectionState, _ context: EvaluationContext
     ) throws -> GroupReply {
-        let body = request.body
-        let isRemove = body["remove"]?.isTruthy ?? false
         var run = try beginStatements(request, collection, context)
+        do {
+            return try findAndModify(request.body, &run, collection, context)
+        } catch let error as QueryError {
+            store(ending: &run)
+            throw error
+        }
+    }
+
+    private func findAndModify(
+        _ body: Document, _ run: inout StatementRun, _ collection: CollectionState, _ context: EvaluationContext
+    ) throws -> GroupReply {
+        let isRemove = body["remove"]?.isTruthy ?? false
         if let earlier = run.earlierResult(0) {
             return Self.reply(earlier, isRemove: isRemove)
         }
@@ -72,7 +82,7 @@ extension Evaluator {
         }
         if let image { result.keep(image: image) }
         run.executed(0, result)
-        run.flush(into: self)
+        store(ending: &run)
         if isBatchFull { closeBatch(nowMilliseconds: context.nowMilliseconds) }
         return Self.reply(result, isRemove: isRemove)
     }

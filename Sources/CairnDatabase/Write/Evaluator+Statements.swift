@@ -7,6 +7,7 @@ struct StatementRun {
     private let statementIDs: [Int32]
     private(set) var record: SessionRecord?
     private let session: SessionID?
+    private let repetition: Repetition?
     /// How many statements there are.
     let count: Int
     private var isRecordChanged = false
@@ -31,6 +32,7 @@ struct StatementRun {
         count = request.documents.count
         self.session = session
         self.record = record
+        repetition = Repetition(in: request.body)
         let asked = WriteBody(request.body)
         isOrdered = asked.isOrdered
         if asked.wantsEach { each = Array(repeating: 0, count: 2 * request.documents.count) }
@@ -47,6 +49,19 @@ struct StatementRun {
     /// The result of an earlier execution of the statement at `index`.
     func earlierResult(_ index: Int) -> StatementResult? {
         record?.result(of: statementID(index))
+    }
+
+    /// Whether another copy of the request could still do something. A `findAndModify` has its statement in its body.
+    private var hasOpenStatements: Bool { (0..<max(count, 1)).contains { earlierResult($0) == nil } }
+
+    /// Whether this copy must not be carried out; see `Repetition`.
+    var isFenced: Bool { record?.isFenced(repetition) == true && hasOpenStatements }
+
+    /// Keeps earlier copies from doing what this one, which is about to be answered, has left undone.
+    mutating func fenceEarlierCopies() {
+        guard let repetition, record != nil, hasOpenStatements else { return }
+        record?.addFence(repetition)
+        isRecordChanged = true
     }
 
     /// Whether somebody remembers how far a statement is, so that it need not be carried out at once.
@@ -157,6 +172,7 @@ extension Evaluator {
         let record = try withAdopted(own, stamp, session, collection, context)
         var run = StatementRun(request, session: session, record: record)
         try requireClaim(of: request, run)
+        if run.isFenced { throw GroupFailure.unavailable("a later copy of this write has been answered") }
         if let earlier { run.goOn(from: earlier) }
         try requireNoQuiet(for: request, run, in: collection, context)
         return run
@@ -164,9 +180,16 @@ extension Evaluator {
 
     /// Ends an evaluation of statements: with the reply, or, when there is more to do, with nil and ``resting``.
     func end(_ run: inout StatementRun, counts: Bool) -> GroupReply? {
-        run.flush(into: self)
+        store(ending: &run)
         if run.isPaused { resting = run }
         return run.reply(counts: counts)
+    }
+
+    /// Writes what the session has to remember of an evaluation.
+    func store(ending run: inout StatementRun) {
+        // What is put aside is evaluated anew, and must not have written.
+        if !run.isPaused, hasWritten || !isToBePutAside { run.fenceEarlierCopies() }
+        run.flush(into: self)
     }
 
     /// Statements whose documents are looked for together: as many as are carried out before others have their turn.

@@ -54,6 +54,8 @@ struct StatementResult: Hashable {
 /// ```
 ///
 /// Statements whose result is the usual one (`n` 1, the rest as the statement's kind has it) need no entry of their own.
+/// An entry whose statement is negative and in no range is a fence (`Repetition`): the complement of its sender, and
+/// its number as `n`. Older releases keep it and never ask for it.
 struct SessionRecord: Hashable {
     var transactionNumber: Int64
     /// Wall clock of the last write.
@@ -71,8 +73,12 @@ struct SessionRecord: Hashable {
 
     /// The result of a statement, or nil when it was not executed.
     func result(of statement: Int32) -> StatementResult? {
-        if let result = results[statement] { return result }
-        return executed[rangeIndex(statement)...].first?.contains(statement) == true ? StatementResult() : nil
+        isExecuted(statement) ? results[statement] ?? StatementResult() : nil
+    }
+
+    private func isExecuted(_ statement: Int32) -> Bool {
+        let at = rangeIndex(statement)
+        return at < executed.count && executed[at].contains(statement)
     }
 
     /// Notes that a statement was executed, or how far it is.
@@ -90,6 +96,27 @@ struct SessionRecord: Hashable {
         } else {
             executed.insert(new, at: at)
         }
+    }
+
+    /// Senders that are fenced at most; a client's retries make two or three.
+    private static let fencesMax = 64
+
+    /// A client may give its statements negative numbers, too.
+    private func isFence(_ entry: Int32) -> Bool { entry < 0 && !isExecuted(entry) }
+
+    mutating func addFence(_ repetition: Repetition) {
+        let entry = ~repetition.sender
+        guard isFence(entry) else { return }
+        let others = results.keys.filter { isFence($0) && $0 != entry }
+        if others.count >= Self.fencesMax, let one = others.max() { results[one] = nil }
+        results[entry] = StatementResult(n: repetition.number)
+    }
+
+    /// Whether a later copy of a request may have been answered. A first copy names no sender, so any fence stops it:
+    /// who still waits for that one sends it again.
+    func isFenced(_ repetition: Repetition?) -> Bool {
+        guard let repetition else { return results.keys.contains(where: isFence) }
+        return results[~repetition.sender].map { repetition.number < $0.n } ?? false
     }
 
     /// Adds what another group did under the same number.

@@ -191,6 +191,8 @@ private final class Attempt {
     private(set) var isFinished = false
     /// By which the group knows the read, should it have to end.
     private var token: UInt64?
+    /// Of a write of which a copy may still be on its way.
+    private var repetition: Repetition?
 
     init(caller: GroupCaller, question: Question, deadline: UInt64, completion: @escaping (GroupResult, NodeID) -> Void)
     {
@@ -237,6 +239,7 @@ private final class Attempt {
         askedAt = now
         var request = question.request
         request.token = token
+        if let repetition { request.body = repetition.marking(request.body) }
         if caller.level >= .transactions { request.time = caller.time }
         if deadline != .max {
             // A little less than there is, so that a group's word that the time is over comes before nobody waits for
@@ -273,6 +276,7 @@ private final class Attempt {
         case .failure(.unavailable):
             // The request may have been carried out. A cursor moves with each getMore, so that one cannot be repeated.
             guard question.request.isRepeatable else { return finish(result) }
+            noteUnknownOutcome()
             caller.leaders.doubt(node, of: question.group)
             again(result)
         case .failure(.needsDescriptor):
@@ -280,6 +284,13 @@ private final class Attempt {
         case .failure(.staleEpoch), .failure(.droppedCollection), .failure(.claimLost), .failure(.error):
             finish(result)
         }
+    }
+
+    private func noteUnknownOutcome() {
+        let operation = question.request.operation
+        guard operation.isWrite, operation.isStatement, question.request.transaction == nil else { return }
+        repetition?.number += 1
+        if repetition == nil { repetition = Repetition(sender: caller.makeToken()) }
     }
 
     private func notLeader(_ node: NodeID, hint: NodeID?) {

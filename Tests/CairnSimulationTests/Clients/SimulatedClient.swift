@@ -52,6 +52,7 @@ final class SimulatedClient {
         let attempt = attempts
         current = (operation, command, attempt)
         if random.oneIn(6) || isRetry { node = anyNode() }
+        simulation.trace("client \(number) asks \(node): \(command.body) \(command.sequences.flatMap(\.documents))")
         workload.run(command, on: node) { [weak self] reply in self?.answered(attempt, reply) }
         simulation.schedule(after: Self.patienceNanoseconds) { [weak self] in self?.answered(attempt, nil) }
     }
@@ -65,6 +66,7 @@ final class SimulatedClient {
 
     private func answered(_ attempt: Int, _ reply: Document?) {
         guard let (operation, command, underWay) = current, underWay == attempt else { return }
+        simulation.trace("client \(number) hears \(reply.map { "\($0)" } ?? "nothing")")
         if let reply, operation.note(reply, in: workload, seen: &seen) {
             workload.countAnswer()
         } else if operation.isWrite, workload.isWorking, random.oneIn(2) {
