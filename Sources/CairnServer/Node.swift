@@ -111,6 +111,7 @@ public final class Node: Service {
         shared.topology.beginShutdown()
         for loop in loops { await loop.endTopologyWaits() }
         await drain()
+        await NodeLoop.letClientsGo(of: loops)
         for loop in loops { await loop.stop() }
         await peers.stop()
         try? await peerListener.close()

@@ -90,6 +90,7 @@ public final class RouterNode: Service {
         shared.topology.beginShutdown()
         for loop in loops { await loop.endTopologyWaits() }
         try? await listener.close()
+        await NodeLoop.letClientsGo(of: loops)
         for loop in loops { await loop.stop() }
         try? await shared.longQueryThreads.shutdownGracefully()
         try await group.shutdownGracefully()

@@ -172,10 +172,12 @@ def test_a_node_that_shuts_down_tells_those_who_wait():
     cluster = Cluster(nodes=1)
     try:
         cluster.up()
-        wires = [Wire(cluster.addresses[0]) for _ in range(200)]
-        known = wires[0].ask({"hello": 1})["topologyVersion"]
+        wires = [Wire(cluster.addresses[0]) for _ in range(700)]
+        known = wires[-1].ask({"hello": 1})["topologyVersion"]
         for wire in wires:
             wire.send({"hello": 1, "topologyVersion": known, "maxAwaitTimeMS": 60000}, EXHAUST_ALLOWED)
+        # More answers than one turn gives. The node has read their requests when it answers a later one.
+        assert cluster.node(1).admin.command("ping")["ok"]
         time.sleep(0.3)
         stopper = threading.Thread(target=lambda: cluster.run("stop", 1, check=False))
         begin = time.monotonic()

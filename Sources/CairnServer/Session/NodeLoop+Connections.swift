@@ -50,6 +50,25 @@ extension NodeLoop {
         if !connection.isAnswering, connection.waiting.isEmpty { finish(connection) }
     }
 
+    /// Takes no more requests, and waits about a second at most until the answers to those under way have left.
+    static func letClientsGo(of loops: [NodeLoop]) async {
+        for _ in 0..<100 {
+            var areGone = true
+            for loop in loops where await !loop.endConnections() { areGone = false }
+            if areGone { return }
+            try? await Task.sleep(for: .milliseconds(10))
+        }
+    }
+
+    /// - Returns: whether none is left.
+    private func endConnections() -> Bool {
+        for connection in sessions.connections.values where !connection.isEnding {
+            end(connection)
+            if clock.isTurnOver { break }
+        }
+        return sessions.connections.isEmpty
+    }
+
     /// Ends a connection with what it has sent: nobody can say to what the next answer would belong.
     private func drop(_ connection: ClientConnection) {
         while connection.dequeue() != nil {}
