@@ -163,6 +163,23 @@ def test_F08_a_herd_of_handshakes_keeps_nobody_waiting(secure):
         assert all(b"isWritablePrimary" in one.complete(one.tls.read) for one in herd)
 
 
+def test_F08_a_herd_that_leaves_in_its_handshakes_holds_no_loop(secure):
+    context = secure.certificates.context(secure.certificates.ada)
+    with contextlib.ExitStack() as stack:
+        stack.callback(secure.run, "resume", 1)
+        herd = [Newcomer(secure.base, context) for _ in range(HERD * 3 // 4)]
+        for newcomer in herd:
+            stack.enter_context(newcomer.socket)
+            newcomer.send()
+        for newcomer in herd:
+            newcomer.complete(newcomer.tls.do_handshake)
+        # So the node finds all last words and all ends at once.
+        secure.run("pause", 1)
+        for newcomer in herd:
+            newcomer.send()
+    assert is_answered(secure.base, context, HELLO)
+
+
 def test_the_connection_string_of_a_secure_cluster_works_and_outlives_a_node(secure):
     with MongoClient(secure.address) as client:
         stones, long = client.hill.stones, os.urandom(3 << 20)

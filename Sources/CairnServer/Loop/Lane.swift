@@ -20,6 +20,11 @@ enum Lane: Hashable {
     init(_ request: ClientRequest) {
         let subject = request.name == "getMore" ? request.body["collection"] : request.body.first?.value
         let collection: BSONString? = if case .string(let name)? = subject { name } else { nil }
+        // Nobody has checked the names yet, and they are hashed for each step.
+        guard request.name.utf8.count + request.database.utf8.count + (collection?.utf8.count ?? 0) <= 1 << 10 else {
+            self = .tasks
+            return
+        }
         self = .command(
             request.name, database: request.database, collection: collection, isByID: request.body.asksForID)
     }

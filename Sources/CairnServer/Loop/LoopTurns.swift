@@ -81,6 +81,11 @@ final class LoopTurns {
         return isObserved && now &- began > 5 * Self.nanosecondsMax
     }
 
+    /// The same for the calling loop.
+    static var isOverdueHere: Bool {
+        unsafe ofThread.currentValue?.isOverdue(now: LoopClock.monotonicNanoseconds) == true
+    }
+
     /// Runs `work` once the loop has looked at its sockets and timers, and what waited before it has had its turn.
     func afterOthers(_ work: @escaping () -> Void) {
         waiting.append(work)

@@ -32,8 +32,9 @@ final class HandshakePace: ChannelInboundHandler, RemovableChannelHandler {
     }
 
     func channelInactive(context: ChannelHandlerContext) {
-        // Behind the end of a handshake there may be a write whose answer nobody waits for.
-        if hasBegun { passOn() }
+        // Behind the end of a handshake there may be a write whose answer nobody waits for. It cannot be put off
+        // any more, so it is lost when a whole herd leaves at once.
+        if hasBegun, !LoopTurns.isOverdueHere { passOn() }
         held = nil
         context.fireChannelInactive()
     }
