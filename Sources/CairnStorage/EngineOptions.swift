@@ -86,6 +86,9 @@ public struct EngineOptions: Sendable {
     /// nil lets it take all. Goes with a ``backgroundDiskShare`` below 1.
     public var spareProcessors: SpareProcessors?
 
+    /// Whom flushes and compactions make way for. Goes with a ``backgroundDiskShare`` below 1.
+    package var rightOfWay: RightOfWay?
+
     /// Decoded blocks, shared by all engines of a process; nil makes a small one of the engine's own.
     public var blockCache: BlockCache?
 

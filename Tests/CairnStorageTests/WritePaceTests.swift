@@ -4,6 +4,14 @@ import Testing
 
 /// How flushes and compactions leave the disk to others.
 struct WritePaceTests {
+    @Test func F02_evenAnUrgentTableGivesWayToALongWriteButNotForEver() {
+        let way = RightOfWay()
+        var pace = WritePace(share: 0.1, rightOfWay: way, urgency: { 1 }, rest: { _ in })
+        way.take()
+        let waited = ContinuousClock().measure { pace.wrote(since: .now) }
+        #expect(waited >= .seconds(RightOfWay.patienceSeconds * 0.9))
+    }
+
     @Test func aWriterThatMayHaveAQuarterRestsThreeTimesAsLongAsItWrote() {
         #expect(WritePace.pause(after: 0.004, making: 0, share: 0.25, urgency: 0).isNear(0.012))
         #expect(WritePace.pause(after: 0.004, making: 0, share: 1, urgency: 0) == 0)

@@ -40,6 +40,7 @@ final class NodeStorage: Sendable {
     private let memory: MemoryBudget
     private let compactionRate: RateLimit?
     let spareProcessors = SpareProcessors()
+    private let rightOfWay = RightOfWay()
     private let prepared = PreparedTablets()
     /// Where reads go that are not answered from memory.
     private let readers: NIOThreadPool
@@ -165,7 +166,8 @@ final class NodeStorage: Sendable {
         options.raft.defects = configuration.defects
         options.defects = configuration.defects
         let host = try GroupHost(
-            node: configuration.node, log: log, sink: LoopLogSink(writer: writer, loop: loop, logger: logger),
+            node: configuration.node, log: log,
+            sink: LoopLogSink(writer: writer, rightOfWay: rightOfWay, loop: loop, logger: logger),
             transport: transport, fileSystem: fileSystem, directory: folders.directory, options: options,
             seed: UInt64.random(in: 1 ... .max), now: loop.clock.nanoseconds)
         host.background = background
@@ -257,6 +259,7 @@ final class NodeStorage: Sendable {
         // memtables at the same pace, write them at the same time, and here and there to one disk.
         options.backgroundDiskShare = 0.1
         options.spareProcessors = spareProcessors
+        options.rightOfWay = rightOfWay
         options.wal = configuration.tabletsHaveWAL ? .enabled : .disabled
         let settled = options
         return { directory in
@@ -279,19 +282,27 @@ final class NodeStorage: Sendable {
 
 /// Leaves a loop's batches with the log thread, and tells the loop when they are on the disk.
 private final class LoopLogSink: LogSink {
+    /// More than the shares of a bulk write come to.
+    private static let longBatchBytes = 8 << 20
+
     private let writer: LogWriter
+    private let rightOfWay: RightOfWay
     private unowned let loop: NodeLoop
     private let logger: Logger
 
-    init(writer: LogWriter, loop: NodeLoop, logger: Logger) {
+    init(writer: LogWriter, rightOfWay: RightOfWay, loop: NodeLoop, logger: Logger) {
         self.writer = writer
+        self.rightOfWay = rightOfWay
         self.loop = loop
         self.logger = logger
     }
 
     func submit(_ batch: LogBatch) {
         let (id, loop, logger) = (batch.id, loop, logger)
+        let way = batch.payloadBytes >= Self.longBatchBytes ? rightOfWay : nil
+        way?.take()
         writer.submit(batch) { result in
+            way?.giveBack()
             switch result {
             case .success: loop.eventLoop.execute { loop.assumeIsolated { $0.replicas.logPersisted(id) } }
             case .failure(let error) where error.code == .closed: break

@@ -31,13 +31,15 @@ struct WritePace {
     private let urgency: () -> Double
     /// Waits for so many seconds, or until there is a hurry.
     private let rest: (Double) -> Void
+    private let rightOfWay: RightOfWay?
     private var lastEnd: ContinuousClock.Instant?
 
     init(
-        share: Double, processorShare: @escaping () -> Double = { 1 }, urgency: @escaping () -> Double,
-        rest: @escaping (Double) -> Void
+        share: Double, rightOfWay: RightOfWay? = nil, processorShare: @escaping () -> Double = { 1 },
+        urgency: @escaping () -> Double, rest: @escaping (Double) -> Void
     ) {
         self.share = share
+        self.rightOfWay = rightOfWay
         self.processorShare = processorShare
         self.urgency = urgency
         self.rest = rest
@@ -51,6 +53,7 @@ struct WritePace {
             after: (end - start).inSeconds, making: making, share: share, processorShare: processorShare(),
             urgency: urgency())
         if pause > 0 { rest(pause) }
+        rightOfWay?.giveWay()
         lastEnd = ContinuousClock.now
     }
 
@@ -80,7 +83,7 @@ extension Engine {
     func makePace(for kind: BackgroundWork) -> WritePace? {
         guard options.backgroundDiskShare < 1 else { return nil }
         return WritePace(
-            share: options.backgroundDiskShare,
+            share: options.backgroundDiskShare, rightOfWay: options.rightOfWay,
             processorShare: {
                 // Writers wait for flushes, and those are short.
                 kind == .flush || self.options.spareProcessors?.areThere != false ? 1 : 0.25
