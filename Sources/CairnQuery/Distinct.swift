@@ -23,6 +23,7 @@ public struct Distinct: Sendable {
     /// Takes in values that another part of the collection has found.
     public mutating func add(value: Value) throws(QueryError) {
         try WorkMeter.count(bytes: MemorySize.of(value))
+        try WorkMeter.pass(over: value, under: collation)
         let key = collation?.folded(value)
         guard !seen.contains(key ?? value) else { return }
         let kept = value.compacted()
@@ -52,8 +53,9 @@ public struct Distinct: Sendable {
         let component = path.components[index]
         switch value {
         case .document(let document):
-            if let inner = document[component.name] { try collect(inner, from: index + 1) }
+            if let inner = try document.metered(component.name) { try collect(inner, from: index + 1) }
         case .array(let array):
+            try WorkMeter.pass(array.document.byteCount >> 4)
             if let position = component.index {
                 if let element = array[position] { try collect(element, from: index + 1) }
             } else {

@@ -76,26 +76,35 @@ struct FieldPath: Sendable, Hashable, CustomStringConvertible {
 
     var head: BSONString { components[0].name }
 
+    /// Whether another dotted path has the same first component.
+    func sharesHead(with other: String) -> Bool {
+        var bytes = other.utf8.makeIterator()
+        for byte in head.utf8 where bytes.next() != byte { return false }
+        return bytes.next().map { $0 == UInt8(ascii: ".") } ?? true
+    }
+
     /// The value that expressions see: through arrays, the array of what the elements' documents hold there; numeric
     /// components mean nothing special. Nil is missing.
-    func value(in document: Document, from start: Int = 0) -> Value? {
-        guard let value = document[components[start].name] else { return nil }
-        return start + 1 == components.count ? value : descend(into: value, from: start + 1)
+    func value(in document: Document, from start: Int = 0) throws(QueryError) -> Value? {
+        guard let value = try document.metered(components[start].name) else { return nil }
+        return start + 1 == components.count ? value : try descend(into: value, from: start + 1)
     }
 
     /// The value at the components from `start` on, inside `value`.
-    func descend(into value: Value, from start: Int) -> Value? {
+    func descend(into value: Value, from start: Int) throws(QueryError) -> Value? {
         if start == components.count { return value }
         switch value {
-        case .document(let document): return self.value(in: document, from: start)
+        case .document(let document): return try self.value(in: document, from: start)
         case .array(let array):
             var found = ArrayBuilder()
             // An array in the array is not looked into.
             for element in array {
-                if case .document(let document) = element, let value = self.value(in: document, from: start) {
+                try WorkMeter.pass(2)
+                if case .document(let document) = element, let value = try self.value(in: document, from: start) {
                     found.append(value)
                 }
             }
+            try WorkMeter.pass(found.byteCount >> 6)
             return .array(found.finish())
         default: return nil
         }

@@ -68,12 +68,18 @@ public struct SortSpecification: Sendable {
     public func keyValues(of document: Document) throws(QueryError) -> [Value] {
         var values: [Value] = []
         values.reserveCapacity(parts.count)
+        if document.byteCount > 4 << 10 {
+            for part in parts { try WorkMeter.pass(keysAt: part.path, in: document) }
+        }
         for part in parts {
             switch part.path.plainValue(in: document) {
             case .value(let value, _): values.append(value)
             case .missing: values.append(.null)
             case .array: return try leastKey(of: document)
             }
+        }
+        if collation != nil || document.byteCount > 4 << 10 {
+            for value in values { try WorkMeter.pass(over: value, under: collation) }
         }
         return collation.map { values.map($0.folded) } ?? values
     }
@@ -86,6 +92,7 @@ public struct SortSpecification: Sendable {
             guard error.code == .cannotIndexParallelArrays else { throw error }
             throw QueryError(.badValue, "cannot sort with keys that are parallel arrays")
         }
+        try WorkMeter.pass(16 * candidates.count)
         if let collation { candidates = candidates.map { $0.map(collation.folded) } }
         guard var least = candidates.first else { return parts.map { _ in .null } }
         for candidate in candidates.dropFirst() where compare(values: candidate, least) < 0 { least = candidate }
@@ -156,33 +163,27 @@ enum ArrayOrder: Sendable {
     case wholes(isDescending: Bool, Collation?)
     case fields(SortSpecification)
 
-    func sorted(_ values: [Value]) throws(QueryError) -> [Value] {
+    /// - Parameter count: how the steps are counted.
+    func sorted(_ values: [Value], counting count: (Int) throws(QueryError) -> Void) throws(QueryError) -> [Value] {
+        var places = Array(values.indices)
+        // The standard library's sort keeps the order of equals but does not promise to.
+        func sort(by compare: (Int, Int) -> Int) throws(QueryError) {
+            try places.meteredSort(steps: 8, counting: count) { left, right in
+                let order = compare(left, right)
+                return order == 0 ? left < right : order < 0
+            }
+        }
         switch self {
         case .wholes(let isDescending, let collation):
-            let keyed = values.map { (key: collation?.folded($0) ?? $0, value: $0) }
-            return try Self.stablySorted(keyed) { left, right in
-                let order = Value.compare(left.key, right.key)
-                return isDescending ? order > 0 : order < 0
-            }.map(\.value)
+            let keys = try values.map { (value) throws(QueryError) in try value.meteredKey(under: collation) }
+            try sort { isDescending ? Value.compare(keys[$1], keys[$0]) : Value.compare(keys[$0], keys[$1]) }
         case .fields(let specification):
-            var keyed: [(key: [Value], value: Value)] = []
-            for value in values {
-                let document = value.asDocument ?? Document()
-                try WorkMeter.count(8)
-                keyed.append((try specification.keyValues(of: document), value))
+            let keys = try values.map { (value) throws(QueryError) in
+                try count(8)
+                return try specification.keyValues(of: value.asDocument ?? Document())
             }
-            return try Self.stablySorted(keyed) { specification.compare(values: $0.key, $1.key) < 0 }.map(\.value)
+            try sort { specification.compare(values: keys[$0], keys[$1]) }
         }
-    }
-
-    /// The standard library's sort keeps the order of equals but does not promise to.
-    private static func stablySorted<T>(_ values: [T], by goesFirst: (T, T) -> Bool) throws(QueryError) -> [T] {
-        var order = Array(values.indices)
-        try order.meteredSort(steps: 8) { left, right in
-            if goesFirst(values[left], values[right]) { return true }
-            if goesFirst(values[right], values[left]) { return false }
-            return left < right
-        }
-        return order.map { values[$0] }
+        return places.map { values[$0] }
     }
 }

@@ -32,6 +32,8 @@ public final class WorkMeter: Sendable {
 
     /// Steps beyond those that the thread may take before it looks again.
     private let beyond: Atomic<Int>
+    /// Whether the steps are a limit, beyond which the run is refused, and no share, beyond which it goes elsewhere.
+    private let isLimit = Atomic(false)
     private let ended = Atomic(End.none)
     private let interruption: Interruption?
     private let isOverdue: (@Sendable () -> Bool)?
@@ -62,15 +64,22 @@ public final class WorkMeter: Sendable {
     }
 
     /// Runs `work` under this meter, once.
+    @inlinable
     public func run<Value, Failure: Error>(_ work: () throws(Failure) -> Value) throws(Failure) -> Value {
+        var result: Result<Value, Failure>?
+        whileCurrent { result = Result(catching: work) }
+        return try result!.get()
+    }
+
+    /// Not generic, or each run would ask the runtime for the layout of its result.
+    @usableFromInline
+    func whileCurrent(_ work: () -> Void) {
         // A run may be within another, which it does not count for.
-        let outer = cairn_steps_get()
+        let (outer, passed) = (cairn_steps_get(), cairn_passed_exchange(0))
         cairn_steps_set(0)
-        defer { cairn_steps_set(outer) }
-        let result = Self.$current.withValue(self) { () -> Result<Value, Failure> in
-            do throws(Failure) { return .success(try work()) } catch { return .failure(error) }
-        }
-        return try result.get()
+        Self.$current.withValue(self, operation: work)
+        cairn_steps_set(outer)
+        _ = cairn_passed_exchange(passed)
     }
 
     /// Why the run was ended, so that what came of it is not to be used.
@@ -92,6 +101,14 @@ public final class WorkMeter: Sendable {
     @inline(__always)
     static func charge(_ steps: Int) { _ = cairn_steps_take(Int64(steps)) }
 
+    /// Counts steps that come with the size of the data, as those of a walk over a long array do. They use up a share,
+    /// so that the work leaves the loop, but no limit (``limit(to:)``): a document is not refused for being large.
+    @inline(__always)
+    package static func pass(_ steps: Int) throws(QueryError) {
+        cairn_passed_add(Int64(steps))
+        try count(steps)
+    }
+
     /// Counts the copying of bytes.
     @inline(__always)
     public static func count(bytes: Int) throws(QueryError) { try count(1 &+ bytes >> 6) }
@@ -103,6 +120,14 @@ public final class WorkMeter: Sendable {
     public func extend(to steps: Int) {
         cairn_steps_set(0)
         beyond.store(steps, ordering: .relaxed)
+        isLimit.store(false, ordering: .relaxed)
+    }
+
+    /// As ``extend(to:)`` for a run that has nowhere else to go. Passes over data do not end it.
+    package func limit(to steps: Int) {
+        extend(to: steps)
+        _ = cairn_passed_exchange(0)
+        isLimit.store(true, ordering: .relaxed)
     }
 
     /// Ends a run that was to be given up but went on, because what it met was taken for something else.
@@ -131,7 +156,8 @@ public final class WorkMeter: Sendable {
         try checkEnd()
         // What was counted over the line belongs to what is beyond it.
         let debt = Int(-cairn_steps_get())
-        let rest = beyond.load(ordering: .relaxed)
+        var rest = beyond.load(ordering: .relaxed)
+        if debt > rest, isLimit.load(ordering: .relaxed) { rest += Int(cairn_passed_exchange(0)) }
         let reason: End =
             if interruption?.isRaised == true {
                 .interruption

@@ -30,9 +30,9 @@ import Testing
     ///
     /// - Returns: its reply, and what other threads have worked out for it, with the `_id` of each document.
     private func run(
-        _ operation: GroupOperation, _ statements: [Document], meanwhile: () throws -> Void = {}
+        _ operation: GroupOperation, _ statements: [Document], body: Document = [:], meanwhile: () throws -> Void = {}
     ) throws -> (reply: Document, elsewhere: [DocumentWork.Kind: Set<Value>]) {
-        let request = group.request(operation, [:], statements, session: .test(1, 1))
+        let request = group.request(operation, body, statements, session: .test(1, 1))
         var prepared: PreparedWrite?
         var elsewhere: [DocumentWork.Kind: Set<Value>] = [:]
         for _ in 0..<100 {
@@ -88,6 +88,42 @@ import Testing
         #expect(try group.ids(["a.50000": -1]) == [1])
     }
 
+    @Test func F10_aLongArrayIsSortedByAPush() throws {
+        try group.start()
+        try group.insert(["_id": 1, "a": .array(BSONArray((0..<80_021).map { Value($0 * 7_919 % 80_021) }))])
+        let change: Value = ["$push": ["a": ["$each": [-1], "$sort": 1]]]
+        let (reply, elsewhere) = try run(.update, [["q": ["_id": 1], "u": change]])
+        #expect(reply["nModified"] == 1 && elsewhere == [.change: [1]])
+        #expect(try group.ids(["a.0": -1, "a.80021": 80_020]) == [1])
+    }
+
+    @Test(arguments: [false, true])
+    func F10_othersWaitForACostlyChangeThatTheyHaveSpoiledTwice(areAboutMany: Bool) throws {
+        try start()
+        let costly = group.request(.update, [:], [["q": ["_id": 1], "u": [["$set": ["v": Self.count]]]]])
+        var prepared: PreparedWrite?
+        var sent: Int64 = 0
+        /// Whether it is done. A replica takes no large document while a write that has the room is away.
+        func increment(_ id: Value) throws -> Bool {
+            sent += 1
+            let statement: Document = ["q": ["_id": id], "u": ["$inc": ["k": 1]], "multi": .bool(areAboutMany)]
+            let share = WriteShare(now: { 0 }, endsAt: .max, takesLargeDocument: prepared?.holdsRoom != true)
+            let request = group.request(.update, [:], [statement], session: .test(2, sent))
+            let evaluation = group.database.evaluate(request, group.context, mode: .cacheOnly, share: share)
+            group.propose()
+            try group.applyAll()
+            return evaluation.wrote
+        }
+        var outcomes: [Bool] = []
+        while outcomes.count < 10, try group.step(costly, .cacheOnly, &prepared) == nil {
+            outcomes.append(try increment(1))
+            #expect(try increment(2))
+        }
+        #expect(outcomes == [true, true, false])
+        #expect(try increment(1))
+        #expect(try group.ids(["v": Self.n, "k": 3]) == [1])
+    }
+
     @Test func F02_aTrialKeepsFewLargeDocuments() throws {
         try group.start()
         // Larger ones are changed one at a time, without a trial.
@@ -111,6 +147,17 @@ import Testing
         let outcome = group.database.evaluate(request, group.context, mode: .cacheOnly).outcome
         guard case .deferred(let read) = outcome else { throw DatabaseError(.malformed, "sorted on the loop") }
         group.database.abandon(read)
+    }
+
+    @Test(arguments: [false, true])
+    func theImageOfAFindAndModifyIsMadeElsewhere(isNew: Bool) throws {
+        try start()
+        let body: Document = [
+            "query": ["_id": 1], "update": ["$inc": ["n": 1]], "fields": ["v": Self.count], "new": .bool(isNew),
+        ]
+        let (reply, elsewhere) = try run(.findAndModify, [], body: body)
+        #expect(reply["value"] == ["_id": 1, "v": isNew ? 30_001 : 30_000] && elsewhere[.image] == [1])
+        #expect(try group.ids(["n": 30_001]) == [1])
     }
 
     @Test func anErrorIsAResultToo() throws {

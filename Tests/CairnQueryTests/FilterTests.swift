@@ -205,6 +205,16 @@ import Testing
         try Filter(parsing: json(filter)).bounds(on: path, multikey: multikey)?.intervals
     }
 
+    @Test func F04_twoLongListsOnOnePathLeaveWhatTheyShare() throws {
+        func multiples(of step: Int) -> Value {
+            ["a": ["$in": .array(BSONArray((0..<50_000).reversed().map { Value($0 * step) }))]]
+        }
+        let range: Value = ["a": ["$gt": 6, "$lte": 600]]
+        let filter = try Filter(parsing: ["$and": [multiples(of: 2), multiples(of: 3), range]])
+        let shared = (2...100).map { ValueInterval(point: Value($0 * 6)) }
+        #expect(filter.bounds(on: "a", multikey: false)?.intervals == shared)
+    }
+
     @Test func rangesStayInTheirTypeFamily() throws {
         #expect(try bounds("{'a': {'$gt': 5}}", "a") == [ValueInterval(5, includesLower: false, .double(.infinity))])
         #expect(try bounds("{'a': {'$gte': 'b'}}", "a") == [ValueInterval("b", [:], includesUpper: false)])

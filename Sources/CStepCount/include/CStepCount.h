@@ -15,4 +15,17 @@ static inline int64_t cairn_steps_take(int64_t steps) {
     return cairn_steps_left;
 }
 
+/// How many of the steps taken were for a pass over data; see `WorkMeter.pass`.
+extern _Thread_local int64_t cairn_steps_passed;
+
+static inline void cairn_passed_add(int64_t steps) {
+    cairn_steps_passed = (int64_t)((uint64_t)cairn_steps_passed + (uint64_t)steps);
+}
+
+static inline int64_t cairn_passed_exchange(int64_t steps) {
+    int64_t former = cairn_steps_passed;
+    cairn_steps_passed = steps;
+    return former;
+}
+
 #endif

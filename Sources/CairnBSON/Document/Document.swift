@@ -63,6 +63,17 @@ public struct Document: Sendable, ExpressibleByDictionaryLiteral, CustomStringCo
         unsafe name.utf8.withUnsafeBytes { name in unsafe value(named: name) }
     }
 
+    /// The same; `passed` grows by the elements before it.
+    package func value(named name: BSONString, passing passed: inout Int) -> Value? {
+        unsafe name.utf8.withUnsafeBytes { name in
+            unsafe bytes.withUnsafeBytes { buffer in
+                var walker = unsafe ElementWalker(buffer)
+                guard unsafe walker.advance(toName: name, passing: &passed) else { return nil }
+                return walker.value(in: bytes)
+            }
+        }
+    }
+
     /// The value of the first element of that name, and where in the frame that element begins.
     public func located(_ name: BSONString) -> (value: Value, position: Int)? {
         unsafe name.utf8.withUnsafeBytes { name in

@@ -65,6 +65,13 @@ struct ElementWalker {
     ///
     /// This is what queries do most: it keeps its place in registers, and writes it down once it is there.
     mutating func advance(toName name: UnsafeRawBufferPointer) -> Bool {
+        var passed = 0
+        return unsafe advance(toName: name, passing: &passed)
+    }
+
+    /// - Parameter passed: grows by the elements of other names.
+    @inline(__always)
+    mutating func advance(toName name: UnsafeRawBufferPointer, passing passed: inout Int) -> Bool {
         var position = valueEnd
         while position < end {
             let type = unsafe base.load(fromByteOffset: position, as: UInt8.self)
@@ -81,6 +88,7 @@ struct ElementWalker {
                 return true
             }
             position = next
+            passed &+= 1
         }
         valueEnd = position
         return false

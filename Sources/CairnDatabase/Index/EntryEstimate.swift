@@ -5,6 +5,8 @@ struct EntryEstimate {
     /// Bytes of a value that cost as much as an entry: to copy, and to make a collation's key of.
     private static let copiedBytes = 256
     private static let collatedBytes = 16
+    /// Fields before the one that is looked for that cost as much.
+    private static let passedFields = 256
 
     /// Entries that may still be found.
     private var left: Int
@@ -50,7 +52,10 @@ struct EntryEstimate {
             }
         case .document(let fields):
             if let name = route.first, name != "$**" {
-                if let inner = fields[name] { visit(inner, route.dropFirst(), bytesOfEntry: bytesOfEntry) }
+                var passed = 0
+                let inner = fields.value(named: name, passing: &passed)
+                left -= passed / Self.passedFields
+                if let inner { visit(inner, route.dropFirst(), bytesOfEntry: bytesOfEntry) }
                 return
             }
             for field in fields {

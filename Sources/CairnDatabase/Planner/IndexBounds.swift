@@ -125,7 +125,7 @@ struct IndexBounds {
         ranges = [KeyRange(lower: index.prefix, upper: ByteOrder.successor(ofPrefix: index.prefix) ?? [])]
         mayRepeat = true
         var best = Int.max
-        for path in filter.constrainedPaths {
+        for path in filter.constrainedPaths where best > 0 {
             let condition = filter.wildcardCondition(
                 on: path, in: wildcard, multikey: index.isMultikey, collation: index.collation)
             switch condition {

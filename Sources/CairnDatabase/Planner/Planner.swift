@@ -46,7 +46,7 @@ struct Planner {
             }
             return PlanChoice(winner: Plan(access: access, providesSort: true))
         }
-        var candidates = indexes(for: filter, sort)
+        var candidates = try indexes(for: filter, sort)
         // Beside a condition that has an index, the branches of an `$or` seldom leave less.
         if candidates.isEmpty || filter.isDisjunction, let union = try union(filter, sort) { candidates.append(union) }
         if candidates.isEmpty {
@@ -85,16 +85,20 @@ struct Planner {
     // MARK: - Candidates
 
     /// The indexes that serve the filter or the order, each with how it would be used.
-    private func indexes(for filter: Filter, _ sort: SortSpecification?) -> [Candidate] {
+    private func indexes(for filter: Filter, _ sort: SortSpecification?) throws -> [Candidate] {
         var candidates: [Candidate] = []
         // An index serves neither unless its first field is among these.
         let leading = filter.constrainedPaths + (sort.map { [$0.fields[0].path] } ?? [])
-        func consider(_ index: IndexState) {
+        func consider(_ index: IndexState) throws {
             let isPartial = index.descriptor.isSparse || index.extractor.partialFilter != nil
             guard index.extractor.wildcard != nil || isPartial || leading.contains(index.paths[0]), isUsable(index)
             else { return }
             if index.extractor.wildcard != nil, sort != nil, filter.isAlwaysTrue { return }
+            // Each index goes through the whole filter, a wildcard index once for each of its paths.
+            let looks = index.extractor.wildcard == nil ? 1 : leading.count
+            try WorkMeter.pass(64 + looks * max(8 * leading.count, filter.source.byteCount >> 2))
             var bounds = IndexBounds(index, filter)
+            try WorkMeter.pass(4 * bounds.ranges.count)
             if bounds.leavesLongList {
                 let listed = IndexBounds(index, filter, rangesMax: IndexBounds.listedMax)
                 // Else it is quicker to ask each document whether it has one of the values.
@@ -107,8 +111,8 @@ struct Planner {
             }
             candidates.append(Candidate(index, bounds, sorted: direction, plan: plan(index, bounds, sort, direction)))
         }
-        for place in collection.indexes.indices { consider(collection.indexes[place]) }
-        if let clustered = collection.clusteredIndex { consider(clustered) }
+        for place in collection.indexes.indices { try consider(collection.indexes[place]) }
+        if let clustered = collection.clusteredIndex { try consider(clustered) }
         return candidates
     }
 
@@ -145,7 +149,7 @@ struct Planner {
                 branches.append(AccessUnion.Branch(access: access, filter: filter.isIdEqualityOnly ? nil : filter))
                 continue
             }
-            let candidates = indexes(for: filter, nil)
+            let candidates = try indexes(for: filter, nil)
             guard !candidates.isEmpty else { return nil }
             let plan = candidates[try cheapest(of: candidates, isSorted: false, limit: nil).place].plan
             branches.append(AccessUnion.Branch(access: plan.access, filter: plan.isExact ? nil : filter))

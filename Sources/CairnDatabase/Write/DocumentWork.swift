@@ -6,6 +6,7 @@ import CairnQuery
 struct DocumentWork: Sendable {
     enum Kind: Sendable {
         case match, change, upsert, validation, survey, entries, uniqueness, duplicate, evictions, record, compression
+        case image, projection, filter
     }
 
     struct Done: Sendable {
@@ -30,10 +31,10 @@ struct DocumentWork: Sendable {
         _ options: GroupDatabaseOptions, _ interruption: Interruption, _ isOverdue: (@Sendable () -> Bool)?
     ) throws -> Done {
         let memory = MemoryAccount(bytesMax: .max, parent: options.queryMemory)
-        let meter = WorkMeter(
-            steps: options.writeStepsMax, memory: memory, interruption: interruption, isOverdue: isOverdue)
+        let meter = WorkMeter(memory: memory, interruption: interruption, isOverdue: isOverdue)
         var steps = 0
         let result: Result<any Sendable, QueryError> = try meter.run { () throws in
+            meter.limit(to: options.writeStepsMax)
             defer { steps = options.writeStepsMax - meter.stepsLeft }
             do { return .success(try compute()) } catch let error as QueryError { return .failure(error) }
         }
@@ -73,6 +74,10 @@ extension Evaluator {
         holds: (Output) -> Bool = { _ in true }
     ) throws -> Output {
         guard isBounded, let statement else { return try compute() }
+        if kind == .change, transaction == nil, let id = contested, input["_id"] == id {
+            try requireRoom()
+            contested = nil
+        }
         var attempt = 1
         if let done = prepared?.done[statement]?[kind] {
             if isSame(done.input, input), isSame(done.former, former), let output = try done.result.get() as? Output,
@@ -82,11 +87,16 @@ extension Evaluator {
             }
             if done.input["_id"] == input["_id"] { attempt = done.attempt + 1 }
         }
-        func elsewhere() -> Unprepared {
+        let isContested = kind == .change && attempt >= WritePreparation.roundsMax - 1
+        func elsewhere() throws -> Unprepared {
+            if isContested {
+                try requireRoom()
+                contested = input["_id"]?.compacted()
+            }
             let work = DocumentWork(kind: kind, input: input, former: former, attempt: attempt) { try compute() }
             return Unprepared(statement: statement, after: nil, work: work)
         }
-        if isLong, attempt <= WritePreparation.roundsMax { throw elsewhere() }
+        if isLong || isContested, attempt <= WritePreparation.roundsMax { throw try elsewhere() }
         // A statement that may not read the disk has few steps as a whole. One whose document keeps changing would
         // never end elsewhere.
         guard limit.mayUseDisk, attempt <= WritePreparation.roundsMax else { return try compute() }
@@ -94,7 +104,7 @@ extension Evaluator {
         let allowed = options.stepsOfDocumentAtOnce + input.byteCount / 32
         let meter = WorkMeter(steps: allowed)
         let (result, steps) = meter.run { (Result { try compute() }, allowed - meter.stepsLeft) }
-        guard !meter.isSpent else { throw elsewhere() }
+        guard !meter.isSpent else { throw try elsewhere() }
         try WorkMeter.count(steps)
         return try result.get()
     }

@@ -29,8 +29,8 @@ extension Evaluator {
         let collation = arguments.collation(in: collection)
         queryContext.collation = collation
         let sort = try arguments.sort.map { try SortSpecification(parsing: $0, collation: collation) }
-        let projection = try arguments.projection.flatMap {
-            $0.isEmpty ? nil : try Projection(parsing: $0, context: queryContext)
+        let projection = try parse(.projection, arguments.projection) { [queryContext] in
+            try Projection(parsing: $0, context: queryContext)
         }
         if isRemove, body["update"] != nil {
             throw QueryError(.failedToParse, "Cannot specify both an update and remove=true")
@@ -50,11 +50,14 @@ extension Evaluator {
         var result = StatementResult(n: 0)
         var image: Document?
         if isRemove {
-            let filter = arguments.filter.isEmpty ? .all : try Filter(parsing: arguments.filter, context: queryContext)
+            let given = try parse(.filter, arguments.filter) { [queryContext] in
+                try Filter(parsing: $0, context: queryContext)
+            }
+            let filter = given ?? .all
             if let found = try firstMatch(
                 filter, sort, arguments.hint, collection, collation, record: arguments.record, of: 0)
             {
-                image = try Self.project(found.document, projection, filter)
+                image = try self.image(of: found.document, projection, filter)
                 try remove(found.document, record: found.key, from: collection, of: 0)
                 result.n = 1
             }
@@ -64,12 +67,12 @@ extension Evaluator {
                 statement.filter, sort, arguments.hint, collection, collation, record: arguments.record, of: 0)
             {
                 try requireRoom(for: found.document)
-                if !returnsNew { image = try Self.project(found.document, projection, statement.filter) }
+                if !returnsNew { image = try self.image(of: found.document, projection, statement.filter) }
                 // The new document is projected before it is known to be written, so that an error leaves no trace.
                 let outcome = try replace(
                     found.document, statement, at: 0, record: found.key, in: collection
                 ) { new throws in
-                    if returnsNew { image = try Self.project(new, projection, statement.filter) }
+                    if returnsNew { image = try self.image(of: new, projection, statement.filter) }
                     return image
                 }
                 result.n = 1
@@ -85,6 +88,21 @@ extension Evaluator {
         store(ending: &run)
         if isBatchFull { closeBatch(nowMilliseconds: context.nowMilliseconds) }
         return Self.reply(result, isRemove: isRemove)
+    }
+
+    /// Parses an argument, a long one on another thread; nil for one that is missing or empty.
+    private func parse<Parsed: Sendable>(
+        _ kind: DocumentWork.Kind, _ text: Document?, by parse: @escaping @Sendable (Document) throws -> Parsed
+    ) throws -> Parsed? {
+        guard let text, !text.isEmpty else { return nil }
+        guard text.byteCount > options.argumentBytesAtOnce else { return try parse(text) }
+        return try work(kind, on: text, of: 0, isLong: true) { try parse(text) }
+    }
+
+    /// What the client is shown of a document, while nothing is written yet.
+    private func image(of document: Document, _ projection: Projection?, _ filter: Filter) throws -> Document {
+        guard projection != nil else { return document }
+        return try work(.image, on: document, of: 0) { try Self.project(document, projection, filter) }
     }
 
     private static func project(_ document: Document, _ projection: Projection?, _ filter: Filter) throws -> Document {

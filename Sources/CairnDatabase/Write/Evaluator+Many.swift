@@ -143,7 +143,8 @@ extension Evaluator {
     ) throws {
         if let error = prepared?.errors[index] { throw error }
         guard statement.byteCount > options.argumentBytesAtOnce, isBounded, run.canPause || !hasWritten else { return }
-        let filterBytes = (statement["q"] ?? statement["query"])?.asDocument?.byteCount ?? 0
+        var filterBytes = (statement["q"] ?? statement["query"])?.asDocument?.byteCount ?? 0
+        filterBytes += statement["arrayFilters"]?.asArray?.document.byteCount ?? 0
         guard filterBytes > options.argumentBytesAtOnce || isLong(change: name.flatMap { statement[$0] }) else {
             return
         }
@@ -160,6 +161,10 @@ extension Evaluator {
         }
         return fields.byteCount >= options.bytesCopiedAtOnce
             || fields.prefix { $0.name.utf8.first == UInt8(ascii: "$") }
-                .contains { $0.value.asDocument?.count ?? 0 > Self.pathsAtOnce }
+                .contains { element in
+                    guard let paths = element.value.asDocument else { return false }
+                    let isFilter = element.isNamed("$pull") || element.isNamed("$pullAll")
+                    return paths.count > Self.pathsAtOnce || isFilter && paths.byteCount > options.argumentBytesAtOnce
+                }
     }
 }

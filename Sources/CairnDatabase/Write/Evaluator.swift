@@ -105,6 +105,9 @@ final class Evaluator {
     var othersWaitForRoom = false
     /// Whether the statement at hand has been given that room.
     private(set) var holdsRoom = false
+    /// The `_id` of a document that others kept changing under a costly change. Until that is done, they wait for it
+    /// as for a large write.
+    var contested: Value?
 
     // MARK: - Positions
 
@@ -223,7 +226,7 @@ final class Evaluator {
         limit.setMayUseDisk(goesOn)
         // One of many that needs long is soon looked for together with those behind it.
         let steps = isOneOfMany ? options.stepsAtOnce / 10 : options.stepsAtOnce
-        meter.extend(to: goesOn ? options.writeStepsMax : steps)
+        if goesOn { meter.limit(to: options.writeStepsMax) } else { meter.extend(to: steps) }
     }
 
     /// Counts a look for a document that is no statement of its own.
@@ -252,7 +255,7 @@ final class Evaluator {
     /// Lets the statement at hand read the disk and take the steps of one that has written.
     func letGoOn() {
         limit.setMayUseDisk(true)
-        meter.extend(to: options.writeStepsMax)
+        meter.limit(to: options.writeStepsMax)
     }
 
     /// Steps that the request at hand may still take.
@@ -351,9 +354,12 @@ final class Evaluator {
         limit.setMayUseDisk(mode == .any)
         defer { limit.setMayUseDisk(true) }
         bypassesValidation = WriteBody(request.body).bypassesValidation
-        meter = WorkMeter(steps: mode == .any ? options.writeStepsMax : options.stepsAtOnce)
+        meter = WorkMeter(steps: options.stepsAtOnce)
         do {
-            let evaluation = try meter.run { () throws in try evaluated(request, context) }
+            let evaluation = try meter.run { () throws in
+                if mode == .any { meter.limit(to: options.writeStepsMax) }
+                return try evaluated(request, context)
+            }
             if isToBePutAside, !hasWritten, case .answer = evaluation.outcome { throw TooManySteps() }
             return evaluation
         } catch  where isToBePutAside && !hasWritten {

@@ -203,8 +203,20 @@ extension Evaluator {
         case unknown
     }
 
-    /// Brings what was found in applied state up to date with all that was written since.
+    /// Brings what was found in applied state up to date with all that was written since. Where that takes long and
+    /// there is another round, it is looked for again instead.
     func confirm(
+        _ found: FoundRecords, _ filter: Filter, _ sort: SortSpecification?, in collection: CollectionState
+    ) throws -> Confirmation {
+        guard let rounds = prepared?.rounds, rounds < WritePreparation.roundsMax else {
+            return try catchUp(found, filter, sort, in: collection)
+        }
+        let meter = WorkMeter(steps: options.stepsOfDocumentAtOnce)
+        let result = meter.run { Result { try catchUp(found, filter, sort, in: collection) } }
+        return meter.isSpent ? .unknown : try result.get()
+    }
+
+    private func catchUp(
         _ found: FoundRecords, _ filter: Filter, _ sort: SortSpecification?, in collection: CollectionState
     ) throws -> Confirmation {
         let prefix = KeySpace.prefix(collection.id, .records)
@@ -225,8 +237,8 @@ extension Evaluator {
         // One that nobody has written since matches as it did.
         if let key = found.records.first(where: { !changed.contains($0) }) {
             guard let bytes = try view.get(key[...]) else { return .unknown }
+            if changed.isEmpty || sort?.isEmpty ?? true { return .match(key: key, document: Document(trusted: bytes)) }
             try consider(key, Document(trusted: bytes))
-            if sort?.isEmpty ?? true { return .match(key: key, document: best!.document) }
         } else if let failure = found.failure, !changed.contains(failure.record) {
             throw failure.error
         } else if !found.isComplete {

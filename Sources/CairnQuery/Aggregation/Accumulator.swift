@@ -237,8 +237,9 @@ final class SetAccumulator: Accumulator {
 
     init(collation: Collation? = nil) { self.collation = collation }
 
-    override func add(_ value: Value?) {
+    override func add(_ value: Value?) throws(QueryError) {
         guard let value else { return }
+        try WorkMeter.pass(over: value, under: collation)
         let key = collation?.folded(value)
         guard !seen.contains(key ?? value) else { return }
         let kept = value.compacted()
@@ -247,7 +248,10 @@ final class SetAccumulator: Accumulator {
         byteCount += MemorySize.of(kept) + 96
     }
     override func partial() -> Value { result() }
-    override func merge(_ partial: Value) { for value in partial.asArray ?? [] { add(value) } }
+    override func merge(_ partial: Value) throws(QueryError) {
+        try WorkMeter.pass(ExpressionFrame.size(partial))
+        for value in partial.asArray ?? [] { try add(value) }
+    }
     override func result() -> Value { .array(BSONArray(values)) }
 }
 
@@ -293,6 +297,7 @@ final class MergeObjectsAccumulator: Accumulator {
                 ErrorCode(40400),
                 "$mergeObjects requires object inputs, but input \(value) is of type \(value.type.alias)")
         }
+        try WorkMeter.pass((merged.byteCount + document.byteCount) >> 2)
         merged = ExpressionOperators.merge(merged, document)
         byteCount = 64 + merged.byteCount
     }
@@ -328,6 +333,7 @@ final class SeveralAccumulator: Accumulator {
             if values.count > limit { values.removeFirst() }
         case .least, .greatest:
             guard let value, !value.isNullish else { return }
+            try WorkMeter.pass(values.count * (collation == nil ? 1 : 32))
             let place = values.firstIndex {
                 let order = Value.compare(value, $0, under: collation)
                 return kind == .least ? order < 0 : order > 0
@@ -361,6 +367,7 @@ final class RankedAccumulator: Accumulator {
 
     override func add(_ value: Value?) throws(QueryError) {
         try WorkMeter.count(entries.count >> 2)
+        try WorkMeter.pass(32 + 2 * entries.count)
         guard var key = value?.asArray.map({ Array($0) }), let output = key.popLast() else { return }
         // `$bottom` keeps the last; of equals, those that came first stay in front.
         let place = entries.firstIndex { order.compare(values: key, $0.key) < 0 } ?? entries.count
@@ -399,7 +406,10 @@ final class PercentileAccumulator: Accumulator {
         byteCount += 8
     }
     override func partial() -> Value { .array(BSONArray(numbers.map(Value.double))) }
-    override func merge(_ partial: Value) { for value in partial.asArray ?? [] { add(value) } }
+    override func merge(_ partial: Value) throws(QueryError) {
+        try WorkMeter.pass(over: partial)
+        for value in partial.asArray ?? [] { add(value) }
+    }
     override func result() -> Value {
         guard !numbers.isEmpty else { return isSingle ? .null : .array(BSONArray(ranks.map { _ in .null })) }
         let sorted = numbers.sorted()

@@ -125,8 +125,13 @@ final class BucketAutoRunner: BlockingRunner {
         }
         try WorkMeter.count(range.count * 4)
         for index in range {
+            try WorkMeter.pass(8 * accumulators.count)
+            var held = 0
             for (accumulator, specification) in zip(accumulators, specification.accumulators) {
                 try accumulator.add(try specification.input(of: entries[index].document))
+                held += accumulator.byteCount
+                // A set of small values takes several times the bytes of its result.
+                try Pipeline.check(byteCount: held / 8, madeBy: "$bucketAuto")
             }
         }
         var builder = DocumentBuilder()

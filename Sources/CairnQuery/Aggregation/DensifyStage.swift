@@ -69,7 +69,7 @@ final class DensifyRunner: BlockingRunner {
         while true {
             if position == partitionEnd, next == nil {
                 guard position < entries.count || mustFillNothing() else { return nil }
-                beginPartition()
+                try beginPartition()
             }
             guard let wanted = next else {
                 if position == partitionEnd { continue }
@@ -103,10 +103,10 @@ final class DensifyRunner: BlockingRunner {
     override func take(_ document: Document) throws(QueryError) {
         var partition: [Value] = []
         for path in specification.partitionBy {
-            let value = path.value(in: document) ?? .null
+            let value = try path.value(in: document) ?? .null
             partition.append(value.isNullish ? .null : value)
         }
-        let value = specification.field.value(in: document) ?? .null
+        let value = try specification.field.value(in: document) ?? .null
         if !value.isNullish {
             if specification.unit != nil {
                 guard case .date = value else {
@@ -146,7 +146,7 @@ final class DensifyRunner: BlockingRunner {
 
     // MARK: Output
 
-    private func beginPartition() {
+    private func beginPartition() throws(QueryError) {
         let start = position
         while partitionEnd < entries.count, entries[partitionEnd].partition == entries[start].partition {
             partitionEnd += 1
@@ -154,7 +154,7 @@ final class DensifyRunner: BlockingRunner {
         base = Document()
         if start < partitionEnd {
             for path in specification.partitionBy {
-                guard let value = path.value(in: entries[start].document) else { continue }
+                guard let value = try path.value(in: entries[start].document) else { continue }
                 base = base.setting(path, to: value)
             }
         }

@@ -31,7 +31,7 @@ struct FieldNeeds {
         var needs = FieldNeeds()
         for step in steps {
             switch needs.take(step.stage) {
-            case .passesOthers: continue
+            case .passesOthers: guard needs.names.count <= namesMax else { return nil }
             case .makesAnew:
                 if case .group = step.stage {} else { needs.needPlaces() }
                 return needs.names.count <= namesMax ? needs : nil

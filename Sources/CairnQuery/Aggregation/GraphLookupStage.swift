@@ -101,7 +101,9 @@ final class GraphLookupRunner: StageRunner {
     }
 
     private func startValues(of document: Document) throws(QueryError) -> [Value] {
-        switch try specification.startWith.evaluate(document) {
+        let start = try specification.startWith.evaluate(document)
+        try WorkMeter.pass(over: start)
+        return switch start {
         case nil, .undefined?: []
         case .array(let array)?: array.filter { $0 != .undefined }
         case let value?: [value]

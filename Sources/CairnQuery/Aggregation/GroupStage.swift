@@ -66,7 +66,7 @@ final class GroupRunner: BlockingRunner {
 
         @inline(__always)
         func input(of document: Document) throws(QueryError) -> Value? {
-            if let field { return document[field] }
+            if let field { return try document.metered(field) }
             return try specification.input(of: document)
         }
     }
@@ -118,7 +118,10 @@ final class GroupRunner: BlockingRunner {
     override func take(_ document: Document) throws(QueryError) {
         let id = try id(of: document)
         let width = columns.count
+        // A few accumulators are within what each document counts for.
+        if width > 4 { try WorkMeter.pass(4 * width) }
         let place: Int
+        if document.byteCount > 1 << 10 { try WorkMeter.pass(over: id, under: collation) }
         let key = collation?.folded(id)
         if let known = places[key ?? id] {
             place = known
@@ -169,7 +172,12 @@ final class GroupRunner: BlockingRunner {
             } else {
                 try accumulators[index].add(try columns[index].input(of: document), times: count)
             }
-            if columns[index].grows { bytes += accumulators[index].byteCount - before }
+            guard columns[index].grows else { continue }
+            bytes += accumulators[index].byteCount - before
+            // One document may give each of thousands of accumulators a large value.
+            if bytes > Pipeline.documentBytesMax, bytes / 3 > bytesMax {
+                throw spill == nil ? Self.memoryExceeded("$group", bytesMax) : groupTooLarge
+            }
         }
     }
 
@@ -222,14 +230,16 @@ final class GroupRunner: BlockingRunner {
                 try accumulator.merge(partial)
             }
             let held = accumulators.reduce(0) { $0 + $1.byteCount }
-            guard held <= bytesMax else {
-                throw QueryError(
-                    .exceededMemoryLimit,
-                    "$group used too much memory and cannot spill to disk: one group exceeds \(bytesMax) bytes")
-            }
+            guard held <= bytesMax else { throw groupTooLarge }
             try share.hold(held)
         }
         return group(0)
+    }
+
+    private var groupTooLarge: QueryError {
+        QueryError(
+            .exceededMemoryLimit,
+            "$group used too much memory and cannot spill to disk: one group exceeds \(bytesMax) bytes")
     }
 
     private func group(_ place: Int) -> Document {

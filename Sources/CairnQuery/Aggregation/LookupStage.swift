@@ -214,7 +214,7 @@ final class LookupRunner: StageRunner {
         }
         while true {
             if request == nil {
-                guard let made = makeRequest(to: collection) else {
+                guard let made = try makeRequest(to: collection) else {
                     fetchedEnd = position + width
                     return nil
                 }
@@ -240,13 +240,13 @@ final class LookupRunner: StageRunner {
     }
 
     /// A question about what is not known yet of the next documents; nil when all is.
-    private func makeRequest(to collection: String) -> ForeignRequest? {
+    private func makeRequest(to collection: String) throws(QueryError) -> ForeignRequest? {
         var pipeline: [Document] = []
         var equality: ForeignEquality?
         var isAlone = false
         if asksByBatch, let fields = specification.fields {
             let documents = batch[position..<min(position + width, batch.count)]
-            let values = unaskedValues(fields.local, of: documents)
+            let values = try unaskedValues(fields.local, of: documents)
             if values.isEmpty { return nil }
             isAlone = documents.count == 1
             pipeline = ForeignEquality.pipeline(fields.foreign.string, in: values)
@@ -283,6 +283,7 @@ final class LookupRunner: StageRunner {
             if let value = Self.onlyForeignValue(fields.foreign, in: document) {
                 note(value, at: foreign.count + index)
             } else {
+                try WorkMeter.pass(keysAt: fields.foreign, in: document)
                 for value in Self.foreignValues(fields.foreign, in: document) {
                     note(value, at: foreign.count + index)
                 }
@@ -299,7 +300,7 @@ final class LookupRunner: StageRunner {
     }
 
     /// The values of some documents whose matches are not at hand.
-    private func unaskedValues(_ path: FieldPath, of documents: ArraySlice<Document>) -> [Value] {
+    private func unaskedValues(_ path: FieldPath, of documents: ArraySlice<Document>) throws(QueryError) -> [Value] {
         if foreignBytes > context.memoryBytesMax / 8 { forgetForeign() }
         requestCount += 1
         asked.reserveCapacity(asked.count + documents.count)
@@ -319,8 +320,9 @@ final class LookupRunner: StageRunner {
                 hasLocalArrays = true
                 if isByValue {
                     forgetForeign()
-                    return unaskedValues(path, of: documents)
+                    return try unaskedValues(path, of: documents)
                 }
+                try WorkMeter.pass(keysAt: path, in: document)
                 Self.localValues(path, in: document).sorted().forEach(take)
             }
         }
@@ -356,9 +358,10 @@ final class LookupRunner: StageRunner {
                 return .found(known.map { foreign[$0] })
             }
             var indices: Set<Int> = []
+            try WorkMeter.pass(keysAt: fields.local, in: document)
             var values = Self.localValues(fields.local, in: document)
             // An expression compares arrays as wholes.
-            if specification.fields == nil, case .array(let array)? = fields.local.value(in: document) {
+            if specification.fields == nil, case .array(let array)? = try fields.local.value(in: document) {
                 values.insert(.array(array))
             }
             for value in values {
@@ -380,6 +383,7 @@ final class LookupRunner: StageRunner {
         } else {
             var pipeline: [Document] = []
             if let fields = specification.fields {
+                try WorkMeter.pass(keysAt: fields.local, in: document)
                 let values = Self.localValues(fields.local, in: document).sorted()
                 pipeline = ForeignEquality.pipeline(fields.foreign.string, in: values)
             }

@@ -32,10 +32,12 @@ extension Pipeline {
         var shard: [Document] = []
         var isNarrow = false
         for (index, step) in steps.enumerated() {
-            let rest = steps[(index + 1)...].map(\.source)
+            // Both are worked out at the cut only; at each stage that would be quadratic.
+            var rest: [Document] { steps[(index + 1)...].map(\.source) }
             // Of documents that meet the others whole, only what is looked at there.
-            let narrowing =
+            var narrowing: [Document] {
                 isNarrow ? [] : FieldNeeds.of(steps[index...]).map { [$0.projection(withID: keepsID)] } ?? []
+            }
             switch step.stage {
             case .transform(let transform)
             where keepsID && !transform.keepsID && steps[index...].allSatisfy(\.stage.isStreaming):

@@ -25,7 +25,11 @@ public struct Pipeline: Sendable {
 
     /// - Throws: code 10334 for a document that no later stage may be given.
     static func check(_ document: Document, madeBy stage: String) throws(QueryError) {
-        guard document.byteCount > documentBytesMax else { return }
+        try check(byteCount: document.byteCount, madeBy: stage)
+    }
+
+    static func check(byteCount: Int, madeBy stage: String) throws(QueryError) {
+        guard byteCount > documentBytesMax else { return }
         throw QueryError(
             .bsonObjectTooLarge, "the document that \(stage) makes exceeds \(documentBytesMax) bytes")
     }

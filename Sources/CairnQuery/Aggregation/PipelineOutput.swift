@@ -92,7 +92,7 @@ public struct MergeSpecification: Sendable {
     private func meeting(_ result: Document) throws(QueryError) -> Document {
         var filter = DocumentBuilder()
         for path in onPaths {
-            switch path.value(in: result) {
+            switch try path.value(in: result) {
             case nil, .null?, .undefined?:
                 throw QueryError(
                     ErrorCode(51132),

@@ -25,6 +25,7 @@ final class RedactRunner: StageRunner {
     }
 
     private func redact(_ document: Document, in root: Value) throws(QueryError) -> Document? {
+        try WorkMeter.pass(8 + document.byteCount >> 6)
         switch try expression.evaluate(document, slot: rootSlot, is: root) {
         case Self.keep?: return document
         case Self.prune?: return nil
@@ -41,6 +42,7 @@ final class RedactRunner: StageRunner {
     }
 
     private func redact(_ value: Value, in root: Value) throws(QueryError) -> Value? {
+        try WorkMeter.pass(4)
         switch value {
         case .document(let document): return try redact(document, in: root).map(Value.document)
         case .array(let array):

@@ -15,6 +15,7 @@ final class MatchRunner: StageRunner {
         while true {
             let polled = try upstream.poll()
             guard case .document(let document) = polled else { return polled }
+            try WorkMeter.pass(1)
             if try filter.matches(document) { return polled }
         }
     }
@@ -125,7 +126,8 @@ final class UnwindRunner: StageRunner {
             document = Document()
             let polled = try upstream.poll()
             guard case .document(let document) = polled else { return polled }
-            switch UpdateAction.plainValue(specification.path, in: document) {
+            try WorkMeter.pass(4 + document.byteCount >> 6)
+            switch try UpdateAction.plainValue(specification.path, in: document) {
             case .array(let array)?:
                 if array.isEmpty {
                     guard specification.preservesEmpty else { continue }

@@ -33,15 +33,16 @@ indirect enum ExpressionNode: Sendable {
         switch self {
         case .constant(let value): return value
         case .root: return .document(frame.root)
-        case .field(let path): return path.value(in: frame.root)
+        case .field(let path): return try path.value(in: frame.root)
         case .variable(let slot, let path):
             guard let path else { return frame.slots[slot] }
             guard let value = frame.slots[slot] else { return nil }
-            return path.descend(into: value, from: 0)
+            return try path.descend(into: value, from: 0)
         case .fieldOf(let node, let path):
             guard let value = try node.evaluate(&frame) else { return nil }
-            return path.descend(into: value, from: 0)
+            return try path.descend(into: value, from: 0)
         case .object(let fields):
+            try WorkMeter.pass(fields.count)
             var builder = DocumentBuilder()
             var held = 0
             for (name, node) in fields {
@@ -54,6 +55,7 @@ indirect enum ExpressionNode: Sendable {
             try frame.count(bytes: builder.byteCount)
             return .document(builder.finish())
         case .array(let nodes):
+            try WorkMeter.pass(nodes.count)
             var builder = ArrayBuilder()
             var held = 0
             for node in nodes {
@@ -76,6 +78,7 @@ indirect enum ExpressionNode: Sendable {
             try frame.prepareOperator(on: size + ExpressionFrame.size(second))
             return try frame.checked(try function(first, second))
         case .nary(let function, let operands):
+            try WorkMeter.pass(operands.count)
             var values: [Value?] = []
             values.reserveCapacity(operands.count)
             var size = 0
@@ -101,6 +104,7 @@ indirect enum ExpressionNode: Sendable {
             let holds = try condition.evaluate(&frame)?.isTruthy ?? false
             return try (holds ? then : otherwise).evaluate(&frame)
         case .branches(let branches, let otherwise):
+            try WorkMeter.pass(branches.count)
             for (when, then) in branches where try when.evaluate(&frame)?.isTruthy ?? false {
                 return try then.evaluate(&frame)
             }
@@ -111,6 +115,7 @@ indirect enum ExpressionNode: Sendable {
             }
             return try otherwise.evaluate(&frame)
         case .firstNonNull(let nodes):
+            try WorkMeter.pass(nodes.count)
             for node in nodes.dropLast() {
                 if let value = try node.evaluate(&frame), !value.isNullish { return value }
             }
@@ -124,6 +129,7 @@ indirect enum ExpressionNode: Sendable {
         switch self {
         case .bind(let variables, let body):
             var size = 0
+            try WorkMeter.pass(variables.count)
             for (slot, node) in variables {
                 let value = try node.evaluate(&frame)
                 let bytes = ExpressionFrame.size(value)
@@ -205,7 +211,7 @@ indirect enum ExpressionNode: Sendable {
             else { return .null }
             try frame.prepareOperator(on: array.document.byteCount)
             let elements = Array(array)
-            return .array(BSONArray(try order.sorted(elements)))
+            return .array(BSONArray(try order.sorted(elements, counting: WorkMeter.count(_:))))
         case .random(let salt): return .double(frame.random(salt: salt))
         default: preconditionFailure("not a binding form")
         }
@@ -252,7 +258,7 @@ struct ExpressionProgram: Sendable {
         // The common shapes need no frame.
         switch node {
         case .constant(let value): return value
-        case .field(let path): return path.value(in: document)
+        case .field(let path): return try path.value(in: document)
         case .root: return .document(document)
         default:
             var frame = ExpressionFrame(root: document, slotCount: slotCount, seed: seed)

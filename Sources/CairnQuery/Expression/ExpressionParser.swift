@@ -25,10 +25,19 @@ struct ExpressionParser {
         case .array(let array):
             var nodes: [ExpressionNode] = []
             for element in array { nodes.append(try parse(element)) }
-            return folded(.array(nodes), nodes)
+            return Self.literal(nodes, writtenIn: array.document.byteCount) ?? folded(.array(nodes), nodes)
         case .undefined: return .constant(.null)
         default: return .constant(value)
         }
+    }
+
+    /// An array of constants, however long, unless they are more than their text: to make it costs less than to read
+    /// that did.
+    private static func literal(_ nodes: [ExpressionNode], writtenIn bytes: Int) -> ExpressionNode? {
+        guard nodes.allSatisfy(\.isConstant), nodes.reduce(0, { $0 + $1.constantBytes }) <= bytes else { return nil }
+        var array = ArrayBuilder(capacity: bytes)
+        for case .constant(let value) in nodes { array.append(value ?? .null) }
+        return .constant(.array(array.finish()))
     }
 
     /// `$a.b`, `$$variable` or `$$variable.a.b`.
@@ -53,8 +62,8 @@ struct ExpressionParser {
         }
         switch scope.lookup(name) {
         case .constant(let value):
-            guard let tail else { return .constant(value) }
-            return .constant(value.flatMap { tail.descend(into: $0, from: 0) })
+            guard let tail, let value else { return .constant(value) }
+            return .constant(try tail.descend(into: value, from: 0))
         case .root: return tail.map(ExpressionNode.field) ?? .root
         case .slot(let slot): return .variable(slot: slot, path: tail)
         case nil:

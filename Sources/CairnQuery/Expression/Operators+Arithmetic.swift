@@ -216,6 +216,8 @@ extension ExpressionOperators {
         case .decimal:
             guard let x = left.asDecimal128, let y = right.asDecimal128 else { return .null }
             guard !y.isZero else { throw QueryError(ErrorCode(16610), "can't $mod by zero") }
+            // Up to hundreds of long divisions.
+            try WorkMeter.pass(32)
             return .decimal128(x.remainder(dividingBy: y))
         case .double:
             let divisor = right.numericDouble ?? 0

@@ -161,6 +161,7 @@ private final class BranchLookup: ValueTest {
 
     func matches(_ value: Value?) throws(QueryError) -> Bool {
         guard let value, !value.isNullish else { return try holds(column.null) }
+        try WorkMeter.pass(over: value, under: column.collation)
         return try holds(column.places[column.collation?.folded(value) ?? value])
     }
 

@@ -195,18 +195,24 @@ extension Filter {
             }
             for candidate in candidates.dropFirst() where cost(candidate) < cost(best) { best = candidate }
         } else {
-            for candidate in candidates.dropFirst() {
-                var intersected: [ValueInterval] = []
-                for left in best {
-                    for right in candidate {
-                        let both = left.intersection(right)
-                        if !both.isEmpty { intersected.append(both) }
-                    }
-                }
-                best = intersected
-            }
+            for candidate in candidates.dropFirst() { best = Self.intersection(best, candidate) }
         }
         return PathBounds(intervals: Self.normalized(best))
+    }
+
+    /// In one walk over both: each may be a list of 100,000 values.
+    private static func intersection(_ first: [ValueInterval], _ second: [ValueInterval]) -> [ValueInterval] {
+        // The two ends of a range.
+        if first.count == 1, second.count == 1 { return [first[0].intersection(second[0])].filter { !$0.isEmpty } }
+        var (lefts, rights) = (normalized(first)[...], normalized(second)[...])
+        var common: [ValueInterval] = []
+        while let left = lefts.first, let right = rights.first {
+            let both = left.intersection(right)
+            if !both.isEmpty { common.append(both) }
+            let order = Value.compare(left.upper, right.upper)
+            if order < 0 || order == 0 && !left.includesUpper { lefts.removeFirst() } else { rights.removeFirst() }
+        }
+        return common
     }
 
     /// What the filter says about a path of a wildcard index, which has no key for what is missing and none for documents

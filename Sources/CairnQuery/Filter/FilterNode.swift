@@ -37,12 +37,16 @@ indirect enum FilterNode: Sendable {
             default:
                 guard path.components.count == 1 else { return try Self.match(document, path, 0, predicate) }
                 // What a scan does for most documents: one name, and no array there.
-                let value = document[path.components[0].name]
+                let value = try document.metered(path.components[0].name)
                 if case .array(let array)? = value { return try Self.matchLeaf(.array(array), predicate) }
                 return try predicate.matches(value)
             }
         case .expression(let expression): return try expression.evaluate(document)?.isTruthy ?? false
-        case .schema(let schema): return schema.isValid(.document(document))
+        case .schema(let schema):
+            let isValid = schema.isValid(.document(document))
+            // If the run has ended in there, that is no verdict.
+            try WorkMeter.pass(0)
+            return isValid
         }
     }
 
@@ -50,7 +54,8 @@ indirect enum FilterNode: Sendable {
         _ nodes: [FilterNode], _ table: BranchTable?, _ document: Document
     ) throws(QueryError) -> Bool {
         if let table { return try table.matches(document) }
-        try count(nodes.count)
+        // Few branches count as well, for each may be a tree of them.
+        try nodes.count < 16 ? WorkMeter.pass(nodes.count) : count(nodes.count)
         for node in nodes where try node.matches(document) { return true }
         return false
     }
@@ -67,6 +72,7 @@ indirect enum FilterNode: Sendable {
         switch predicate {
         case .not(let inner): return try !match(document, path, inner)
         case .allOnPath(let predicates):
+            try WorkMeter.pass(predicates.count)
             for predicate in predicates where try !match(document, path, predicate) { return false }
             return true
         default: return try match(document, path, 0, predicate)
@@ -78,7 +84,7 @@ indirect enum FilterNode: Sendable {
     static func match<Test: ValueTest>(
         _ document: Document, _ path: FieldPath, _ index: Int, _ test: Test
     ) throws(QueryError) -> Bool {
-        guard let value = document[path.components[index].name] else { return try test.matches(nil) }
+        guard let value = try document.metered(path.components[index].name) else { return try test.matches(nil) }
         if index + 1 == path.components.count { return try matchLeaf(value, test) }
         switch value {
         case .document(let inner): return try match(inner, path, index + 1, test)
@@ -189,7 +195,7 @@ indirect enum FilterNode: Sendable {
     private static func index(
         _ document: Document, _ path: FieldPath, _ index: Int, _ predicate: Predicate
     ) throws(QueryError) -> Int? {
-        guard let value = document[path.components[index].name] else { return nil }
+        guard let value = try document.metered(path.components[index].name) else { return nil }
         if index + 1 == path.components.count {
             guard case .array(let array) = value else { return nil }
             switch predicate {
@@ -202,6 +208,7 @@ indirect enum FilterNode: Sendable {
             guard predicate.looksIntoLeafArrays else { return nil }
             var position = 0
             for element in array {
+                try WorkMeter.pass(1)
                 if try predicate.matches(element) { return position }
                 position += 1
             }
@@ -213,6 +220,7 @@ indirect enum FilterNode: Sendable {
             let component = path.components[index + 1]
             var position = 0
             for element in array {
+                try WorkMeter.pass(2)
                 if case .document(let inner) = element, try match(inner, path, index + 1, predicate),
                     component.index == nil || inner.element(named: component.name) != nil
                 {

@@ -60,8 +60,17 @@ struct InSet: Sendable {
             if search(value) { return true }
         } else if slots.isEmpty {
             for candidate in values where candidate == value { return true }
-        } else if slots[Self.slot(of: value, in: slots, values)] >= 0 {
-            return true
+        } else {
+            try WorkMeter.pass(over: value)
+            if slots[Self.slot(of: value, in: slots, values)] >= 0 { return true }
+        }
+        return patterns.isEmpty ? false : try matchesPattern(value)
+    }
+
+    func matchesPattern(_ value: Value?) throws(QueryError) -> Bool {
+        switch value {
+        case .string?, .symbol?, .regex?: try WorkMeter.pass(4 * patterns.count)
+        default: return false
         }
         for pattern in patterns where try Predicate.regex(pattern).matches(value) { return true }
         return false

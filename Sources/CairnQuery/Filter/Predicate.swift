@@ -77,7 +77,9 @@ indirect enum Predicate: Sendable {
         case .type(let set): return value.map(set.contains) ?? false
         case .size(let count):
             guard case .array(let array)? = value else { return false }
-            return array.count == count
+            let length = array.count
+            try WorkMeter.pass(length >> 2)
+            return length == count
         case .elementMatchesFilter(let node):
             return try Self.firstElement(of: value) { (element) throws(QueryError) in
                 switch element {
@@ -100,19 +102,22 @@ indirect enum Predicate: Sendable {
             case .regex(let regex)?: return regex.pattern == program.pattern && regex.options == program.options
             default: return false
             }
-        case .bits(let test): return value.map(test.matches) ?? false
+        case .bits(let test):
+            try WorkMeter.pass(test.positions.count >> 4)
+            return value.map(test.matches) ?? false
         case .collated(let given, let folded, let collation):
+            try WorkMeter.pass(over: value, under: collation)
             if try folded.matches(value.map(collation.folded)) { return true }
             // Patterns are asked of the text itself.
             guard case .in(let set) = given else { return false }
-            for pattern in set.patterns where try Predicate.regex(pattern).matches(value) { return true }
-            return false
+            return try set.matchesPattern(value)
         case .not(let inner): return try !inner.matches(value)
         case .allOnPath(let predicates): return try Self.all(predicates, match: value)
         }
     }
 
     static func all(_ predicates: [Predicate], match value: Value?) throws(QueryError) -> Bool {
+        try WorkMeter.pass(predicates.count)
         for predicate in predicates where try !predicate.matches(value) { return false }
         return true
     }

@@ -190,9 +190,7 @@ public struct IndexKeyExtractor: Sendable {
     public func mayChange(with touched: [String]) -> Bool {
         if partialFilter != nil { return true }
         if let wildcard { return wildcard.mayChange(with: touched) }
-        return paths.contains { path in
-            touched.contains { $0.prefix { $0 != "." } == path.head.string }
-        }
+        return paths.contains { touched.contains(where: $0.sharesHead) }
     }
 
     /// `{a: 1, b: 2}` for the error of a duplicate key.

@@ -122,7 +122,7 @@ public struct WildcardPaths: Sendable {
 
     func mayChange(with touched: [String]) -> Bool {
         guard let subtree else { return true }
-        return touched.contains { $0.prefix { $0 != "." } == subtree.head.string }
+        return touched.contains(where: subtree.sharesHead)
     }
 
     private static func begins(_ path: FieldPath, with prefix: FieldPath) -> Bool {

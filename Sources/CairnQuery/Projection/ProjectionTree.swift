@@ -111,6 +111,21 @@ struct ProjectionTree: Sendable {
     struct Situation {
         /// The whole document, which computed fields are evaluated on.
         let root: Document
+        /// Bytes of the result that the levels above have made.
+        var bytesAbove = 0
+
+        /// The situation behind so many bytes more. One large value may be put in thousands of places, so the result
+        /// is measured while it grows.
+        func behind(_ bytes: Int) throws(QueryError) -> Situation {
+            try Pipeline.check(byteCount: bytesAbove + bytes, madeBy: "a stage")
+            return Situation(root: root, bytesAbove: bytesAbove + bytes)
+        }
+
+        func value(of expression: ExpressionProgram, behind bytes: Int) throws(QueryError) -> Value? {
+            let value = try expression.evaluate(behind(bytes).root)
+            try WorkMeter.pass(1 + ExpressionFrame.size(value) >> 6)
+            return value
+        }
     }
 
     func apply(to document: Document, _ situation: Situation) throws(QueryError) -> Document {
@@ -126,7 +141,9 @@ struct ProjectionTree: Sendable {
         var handled = HandledFields(count: computes ? nodes.count : 0)
         var untouched = UntouchedRun(of: document)
         var elements: [(name: BSONString, value: Value)] = []
+        let isWide = document.byteCount > 1 << 10
         for element in document {
+            if isWide { try WorkMeter.pass(1) }
             guard let index = index(of: element.name) else {
                 if keepsOthers { untouched.extend(element) } else { untouched.flush(before: element, into: &builder) }
                 continue
@@ -143,16 +160,21 @@ struct ProjectionTree: Sendable {
                 // An inclusion puts what it computes behind what it keeps.
                 guard keepsOthers else { continue }
                 handled.insert(index)
-                if let value = try expression.evaluate(situation.root) { builder.append(element.name, value) }
+                if let value = try situation.value(of: expression, behind: builder.byteCount) {
+                    builder.append(element.name, value)
+                }
             case .slice(let skip, let limit):
                 guard case .array(let array) = element.value else {
                     builder.append(element: element)
                     continue
                 }
+                try WorkMeter.pass(array.document.byteCount >> 5)
                 builder.append(element.name, .array(Self.slice(array, skip: skip, limit: limit)))
             case .elementMatch(let predicate):
                 guard case .array(let array) = element.value else { continue }
-                for candidate in array where try predicate.matches(.array([candidate])) {
+                for candidate in array {
+                    try WorkMeter.pass(8)
+                    guard try predicate.matches(.array([candidate])) else { continue }
                     // An inclusion puts elements that it looked for behind what it keeps.
                     if keepsOthers {
                         builder.append(element.name, .array([candidate]))
@@ -163,7 +185,8 @@ struct ProjectionTree: Sendable {
                 }
             case .tree(let tree):
                 handled.insert(index)
-                if let value = try tree.applyToValue(element.value, situation) { builder.append(element.name, value) }
+                let inner = try situation.behind(builder.byteCount)
+                if let value = try tree.applyToValue(element.value, inner) { builder.append(element.name, value) }
             }
         }
         untouched.finish(into: &builder)
@@ -172,9 +195,12 @@ struct ProjectionTree: Sendable {
         for index in nodes.indices where !handled.contains(index) {
             switch nodes[index] {
             case .value(let expression):
-                if let value = try expression.evaluate(situation.root) { builder.append(names[index], value) }
+                if let value = try situation.value(of: expression, behind: builder.byteCount) {
+                    builder.append(names[index], value)
+                }
             case .tree(let tree) where tree.computes:
-                builder.append(names[index], .document(try tree.apply(to: Document(), situation)))
+                let inner = try situation.behind(builder.byteCount)
+                builder.append(names[index], .document(try tree.apply(to: Document(), inner)))
             default: break
             }
         }
@@ -186,7 +212,8 @@ struct ProjectionTree: Sendable {
         case .array(let array):
             var result = ArrayBuilder()
             for element in array {
-                if let value = try applyToValue(element, situation) { result.append(value) }
+                try WorkMeter.pass(4)
+                if let value = try applyToValue(element, situation.behind(result.byteCount)) { result.append(value) }
             }
             return .array(result.finish())
         default:

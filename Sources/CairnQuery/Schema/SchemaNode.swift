@@ -61,7 +61,8 @@ final class SchemaNode: Sendable {
         summary = parsed.summary
     }
 
-    /// Whether the value satisfies every rule; nil (a missing field) satisfies all.
+    /// Whether the value satisfies every rule; nil (a missing field) satisfies all. Once the run has ended the answer
+    /// means nothing.
     func isValid(_ value: Value?) -> Bool {
         guard let value else { return true }
         return rules.allSatisfy { $0.check.holds(for: value) }
@@ -69,7 +70,33 @@ final class SchemaNode: Sendable {
 }
 
 extension SchemaNode.Check {
+    /// What the check takes by itself, without the schemas in it.
+    private func steps(for value: Value) -> Int {
+        switch (self, value) {
+        case (.oneOf, .document), (.oneOf, .array), (.uniqueItems, .array): ExpressionFrame.size(value)
+        case (.oneOf, _), (.maximumLength, _), (.minimumLength, _): 1 + ExpressionFrame.size(value) >> 6
+        case (.maximumItems, .array(let array)), (.minimumItems, .array(let array)), (.items, .array(let array)),
+            (.itemsByPosition, .array(let array)):
+            array.count
+        case (.maximumProperties, .document(let document)), (.minimumProperties, .document(let document)):
+            document.count >> 1
+        case (.additionalProperties(_, let known, _), .document(let document)): document.count * (1 + known.count >> 3)
+        case (.required(let names), _): names.count
+        case (.properties(let properties), _): properties.count
+        default: 1
+        }
+    }
+
     func holds(for value: Value) -> Bool {
+        do {
+            try WorkMeter.pass(steps(for: value))
+            return try verdict(on: value)
+        } catch {
+            return false
+        }
+    }
+
+    private func verdict(on value: Value) throws -> Bool {
         switch self {
         case .types(let types): return types.contains(value.type)
         case .oneOf(let values): return values.contains(value.unordered)
@@ -113,16 +140,17 @@ extension SchemaNode.Check {
             return true
         case .required(let names):
             guard let document = value.asDocument else { return true }
-            return names.allSatisfy { document.element(named: $0) != nil }
+            return try names.allSatisfy { try document.metered($0) != nil }
         case .maximumProperties(let most): return value.asDocument.map { $0.count <= most } ?? true
         case .minimumProperties(let least): return value.asDocument.map { $0.count >= least } ?? true
         case .properties(let properties):
             guard let document = value.asDocument else { return true }
-            return properties.allSatisfy { $0.schema.isValid(document[$0.name]) }
+            return try properties.allSatisfy { $0.schema.isValid(try document.metered($0.name)) }
         case .additionalProperties: return additionalNames(of: value).isEmpty
         case .patternProperties(let properties):
             guard let document = value.asDocument else { return true }
             for element in document {
+                try WorkMeter.pass(properties.count)
                 for (pattern, schema) in properties where (try? pattern.matches(element.name.utf8)) ?? false {
                     if !schema.isValid(element.value) { return false }
                 }
@@ -130,10 +158,10 @@ extension SchemaNode.Check {
             return true
         case .dependencies(let dependencies):
             guard let document = value.asDocument else { return true }
-            for (name, needs) in dependencies where document.element(named: name) != nil {
+            for (name, needs) in dependencies where try document.metered(name) != nil {
                 switch needs {
                 case .names(let names):
-                    guard names.allSatisfy({ document.element(named: $0) != nil }) else { return false }
+                    guard try names.allSatisfy({ try document.metered($0) != nil }) else { return false }
                 case .schema(let schema): guard schema.isValid(value) else { return false }
                 }
             }

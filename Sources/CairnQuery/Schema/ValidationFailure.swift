@@ -78,7 +78,7 @@ private struct FailureReasons {
         var builder = DocumentBuilder()
         builder.append("operatorName", .text(name))
         builder.append("specifiedAs", clause)
-        let considered = (try? FieldPath(lenient: path))?.value(in: document)
+        let considered = try? FieldPath(lenient: path).value(in: document)
         guard let considered else {
             builder.append("reason", name == "$exists" ? "path does not exist" : "field was missing")
             return builder.finish()

@@ -103,9 +103,7 @@ public struct Update: Sendable {
         case .replacement(let replacement):
             result = try Self.replace(id, replacement)
         case .pipeline(let stages):
-            result = document
-            for stage in stages { result = try stage.apply(to: result) }
-            result = try Self.replace(id, result)
+            result = try Self.replace(id, Self.apply(stages, to: document))
         }
         var isModified = result != document
         // MongoDB compares a replacement as it was sent, where `_id` may not be the first field, with the document, where it is.
@@ -159,9 +157,7 @@ public struct Update: Sendable {
                 result = try operators.apply(to: base, situation(base, nil, isInsert: true))
                 if let id { try Self.checkID(of: result, is: id, isReplacement: false) }
             } else if case .pipeline(let stages) = body {
-                result = base
-                for stage in stages { result = try stage.apply(to: result) }
-                result = try Self.replace(id, result)
+                result = try Self.replace(id, Self.apply(stages, to: base))
             } else {
                 result = base
             }
@@ -206,12 +202,24 @@ public struct Update: Sendable {
         }
     }
 
-    private func check(_ document: Document) throws(QueryError) {
-        guard document.byteCount <= Self.documentBytesMax else {
-            throw QueryError(
-                .bsonObjectTooLarge,
-                "Resulting document after update is larger than \(Self.documentBytesMax) bytes")
+    /// Also for a part of the result, while that grows: one operator may put a large value in thousands of places.
+    static func check(byteCount: Int) throws(QueryError) {
+        guard byteCount > documentBytesMax else { return }
+        throw QueryError(
+            .bsonObjectTooLarge, "Resulting document after update is larger than \(documentBytesMax) bytes")
+    }
+
+    private static func apply(_ stages: [DocumentTransform], to document: Document) throws(QueryError) -> Document {
+        var result = document
+        for stage in stages {
+            try WorkMeter.pass(result.byteCount >> 6)
+            result = try stage.apply(to: result)
         }
+        return result
+    }
+
+    private func check(_ document: Document) throws(QueryError) {
+        try Self.check(byteCount: document.byteCount)
         if checksDepth && document.exceedsDepth(Self.depthMax) {
             throw QueryError(.overflow, "Document exceeds maximum nested object depth of \(Self.depthMax)")
         }

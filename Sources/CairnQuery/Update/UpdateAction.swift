@@ -89,17 +89,17 @@ enum UpdateAction: Sendable {
             return try remove(from: value, "$pull") { (element) throws(QueryError) in try condition.matches(element) }
         case .pullAll(let unwanted, let collation):
             return try remove(from: value, "$pullAll") { (element) throws(QueryError) in
-                unwanted.contains(collation?.folded(element) ?? element)
+                unwanted.contains(try element.meteredKey(under: collation))
             }
         case .bits(let operations): return try combineBits(operations, value, path, situation)
         case .renamedFrom(let source):
-            if Self.isInArray(source, in: situation.original) {
+            if try Self.isInArray(source, in: situation.original) {
                 throw QueryError(
                     .badValue,
                     "The source field cannot be an array element, '\(source)' in doc with _id: \(Self.id(situation))")
             }
-            guard let moved = Self.plainValue(source, in: situation.original) else { return value }
-            if let target = try? FieldPath(path), Self.isInArray(target, in: situation.original) {
+            guard let moved = try Self.plainValue(source, in: situation.original) else { return value }
+            if let target = try? FieldPath(path), try Self.isInArray(target, in: situation.original) {
                 throw QueryError(
                     .badValue,
                     "The destination field cannot be an array element, '\(path)' in doc with _id: \(Self.id(situation))"
@@ -132,22 +132,22 @@ enum UpdateAction: Sendable {
     }
 
     /// The value at a path through documents only; a rename may not go through arrays.
-    static func plainValue(_ path: FieldPath, in document: Document) -> Value? {
+    static func plainValue(_ path: FieldPath, in document: Document) throws(QueryError) -> Value? {
         var document = document
         for component in path.components.dropLast() {
-            guard case .document(let inner)? = document[component.name] else { return nil }
+            guard case .document(let inner)? = try document.metered(component.name) else { return nil }
             document = inner
         }
-        return document[path.components[path.components.count - 1].name]
+        return try document.metered(path.components[path.components.count - 1].name)
     }
 
     /// Whether the path leads through an array of the document. The last component need not be there.
-    private static func isInArray(_ path: FieldPath, in document: Document) -> Bool {
+    private static func isInArray(_ path: FieldPath, in document: Document) throws(QueryError) -> Bool {
         var value = Value.document(document)
         for component in path.components {
             switch value {
             case .document(let inner):
-                guard let next = inner[component.name] else { return false }
+                guard let next = try inner.metered(component.name) else { return false }
                 value = next
             case .array: return component.index != nil
             default: return false
@@ -169,10 +169,16 @@ enum UpdateAction: Sendable {
             }
             array = existing
         }
-        var seen = Set(array.map { collation?.folded($0) ?? $0 })
-        var result = ArrayBuilder(capacity: array.document.byteCount + 64)
+        var seen: Set<Value> = []
+        if additions.count == 1, collation == nil {
+            // To compare is several times as fast as to hash.
+            if array.contains(additions[0]) { return .array(array) }
+        } else {
+            for element in array { seen.insert(try element.meteredKey(under: collation)) }
+        }
+        var result = ArrayBuilder(capacity: array.document.capacityForMore)
         for element in array.document { result.append(valueOf: element) }
-        for addition in additions where seen.insert(collation?.folded(addition) ?? addition).inserted {
+        for addition in additions where seen.insert(try addition.meteredKey(under: collation)).inserted {
             result.append(addition)
         }
         return .array(result.finish())
@@ -222,6 +228,7 @@ struct PushSpecification: Sendable {
     let order: ArrayOrder?
 
     func apply(to array: BSONArray) throws(QueryError) -> BSONArray {
+        try WorkMeter.pass(values.count)
         if position == nil && slice == nil && order == nil {
             var result = ArrayBuilder(capacity: array.document.capacityForMore)
             for element in array.document { result.append(valueOf: element) }
@@ -235,7 +242,7 @@ struct PushSpecification: Sendable {
         } else {
             elements += values
         }
-        if let order { elements = try order.sorted(elements) }
+        if let order { elements = try order.sorted(elements, counting: WorkMeter.pass(_:)) }
         if let slice {
             if slice == 0 {
                 elements = []
@@ -258,8 +265,10 @@ enum PullCondition: Sendable {
 
     func matches(_ element: Value) throws(QueryError) -> Bool {
         switch self {
-        case .equal(let value, let collation): return (collation?.folded(element) ?? element) == value
+        case .equal(let value, nil): return element == value
+        case .equal(let value, let collation): return try element.meteredKey(under: collation) == value
         case .predicates(let predicates):
+            try WorkMeter.pass(predicates.count)
             for predicate in predicates where try !FilterNode.matchLeaf(element, predicate) { return false }
             return true
         case .filter(let node):

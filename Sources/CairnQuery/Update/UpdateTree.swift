@@ -149,7 +149,9 @@ struct UpdateTree: Sendable {
         var handled: UInt64 = 0
         var handledMore: Set<Int> = []
         var untouched = UntouchedRun(of: document)
+        let isWide = document.byteCount > 128 << 10
         for element in document {
+            if isWide { try WorkMeter.pass(1) }
             guard let index = try index(of: element.name, situation) else {
                 untouched.extend(element)
                 continue
@@ -158,6 +160,7 @@ struct UpdateTree: Sendable {
             if index < 64 { handled |= 1 << UInt64(index) } else { handledMore.insert(index) }
             let here = try Self.apply(children[index].node, to: element.value, name(index), situation)
             if let here { builder.append(element.name, here) }
+            try Update.check(byteCount: builder.byteCount)
         }
         untouched.finish(into: &builder)
         for index in children.indices {
@@ -169,6 +172,7 @@ struct UpdateTree: Sendable {
             }
             if let value = try Self.apply(children[index].node, to: nil, self.name(index), situation) {
                 builder.append(name, value)
+                try Update.check(byteCount: builder.byteCount)
             }
         }
         return builder.finish()
@@ -216,6 +220,7 @@ struct UpdateTree: Sendable {
         if case .array(let array)? = value, array.document.byteCount > 128 << 10 {
             for _ in array.document { try WorkMeter.count() }
         }
+        try WorkMeter.pass(4)
         switch node {
         case .action(let action): return try action.apply(to: value, at: path(), situation.action)
         case .tree(let tree): return try tree.apply(toValue: value, situation)
@@ -302,6 +307,7 @@ struct UpdateTree: Sendable {
                     applied.append(next.child)
                     pending = pending.dropFirst()
                 }
+                try WorkMeter.pass(8 * selectors.count)
                 for child in selectors {
                     if case .filtered(let name) = children[child].step {
                         guard let filter = situation.arrayFilters[name], try filter.matches(value) else { continue }
@@ -316,7 +322,9 @@ struct UpdateTree: Sendable {
                 for child in applied {
                     value = try Self.apply(children[child].node, to: value, name(child), situation) ?? .null
                 }
+                try WorkMeter.pass(ExpressionFrame.size(value) >> 6)
                 result.append(value)
+                try Update.check(byteCount: result.byteCount)
             }
             position += 1
         }
@@ -328,11 +336,13 @@ struct UpdateTree: Sendable {
                     .cannotBackfillArray,
                     "can't backfill more than \(Self.paddingMax) nulls in array '\(path)'")
             }
+            try WorkMeter.pass(index - position)
             while position < index {
                 result.append(.null)
                 position += 1
             }
             result.append(value)
+            try Update.check(byteCount: result.byteCount)
             position += 1
         }
         return result.finish()

@@ -43,9 +43,10 @@ final class WindowRunner: BlockingRunner {
         if position == partitionEnd { try beginPartition() }
         var document = entries[position].document
         for (output, column) in zip(specification.outputs, columns) {
+            try WorkMeter.pass(8 + document.byteCount >> 3)
             document = document.setting(output.path, to: try column.value(at: position - partitionStart))
+            try Pipeline.check(document, madeBy: "$setWindowFields")
         }
-        try Pipeline.check(document, madeBy: "$setWindowFields")
         position += 1
         return document
     }
