@@ -21,7 +21,7 @@ extension Router {
     private func values(of variables: Document?, _ context: CommandContext) async throws(QueryError) -> Document? {
         guard let variables else { return nil }
         let environment = QueryContext(nowMilliseconds: clock.wallMilliseconds)
-        return try await hereOrApart(context) { () throws(QueryError) in
+        return try await hereOrApart(reading: variables.byteCount, context) { () throws(QueryError) in
             var builder = DocumentBuilder()
             // A view may filter by the user's roles, so no client may say what they are.
             for variable in variables where variable.name != Router.userRoles {

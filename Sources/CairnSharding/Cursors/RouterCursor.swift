@@ -263,7 +263,9 @@ final class RouterCursor {
         while remaining != 0 {
             try await makeWay()
             guard let stream = try await nextStream(wanted: wanted, context) else { return nil }
-            if let document = try take(from: stream) { return document }
+            guard let document = take(from: stream) else { continue }
+            if let shaped = try shapeBriefly(document) { return shaped }
+            return try await router.apart(context) { [shape] () throws(QueryError) in try shape?.apply(document) }
         }
         return nil
     }
@@ -277,15 +279,45 @@ final class RouterCursor {
                 order == nil
                 ? streams.first.map { $0.buffer.isEmpty } ?? true
                 : streams.contains { $0.buffer.isEmpty && !$0.isExhausted }
-            guard !isHungry, let stream = order == nil ? 0 : try smallestStream() else { return nil }
+            guard !isHungry, try makeKeysBriefly(), let stream = order == nil ? 0 : try smallestStream(),
+                let first = streams[stream].buffer.first, let shaped = skip > 0 ? first : try shapeBriefly(first)
+            else { return nil }
             steps += 1
-            if let document = try take(from: stream) { return document }
+            if take(from: stream) != nil { return shaped }
         }
         return nil
     }
 
+    /// Computes something of one document on the loop; nil when that takes too long.
+    private func briefly<Made>(_ work: () throws(QueryError) -> Made) throws(QueryError) -> Made? {
+        let allowed = router.options.stepsAtOnce
+        let meter = WorkMeter(steps: allowed)
+        let (result, left) = meter.run { (Result(catching: work), meter.stepsLeft) }
+        steps += (allowed - left) >> 9
+        return meter.isSpent ? nil : try result.get()
+    }
+
+    private func shapeBriefly(_ document: Document) throws(QueryError) -> Document? {
+        guard let shape else { return document }
+        guard shape.projection != nil else { return try shape.apply(document) }
+        return try briefly { () throws(QueryError) in try shape.apply(document) }
+    }
+
+    /// Makes the sort keys of those first documents that may have long arrays; false when one takes too long.
+    private func makeKeysBriefly() throws(QueryError) -> Bool {
+        guard let order else { return true }
+        for index in streams.indices where streams[index].keys.isEmpty {
+            guard let first = streams[index].buffer.first, first.byteCount > 1 << 10 else { continue }
+            guard let key = try briefly({ () throws(QueryError) in try order.totalKey(of: first) }) else {
+                return false
+            }
+            streams[index].keys = [key]
+        }
+        return true
+    }
+
     /// Takes a stream's first document; nil when that is one of those that are skipped.
-    private func take(from stream: Int) throws(QueryError) -> Document? {
+    private func take(from stream: Int) -> Document? {
         let document = streams[stream].removeFirst()
         steps += document.byteCount >> 16
         if skip > 0 {
@@ -293,12 +325,12 @@ final class RouterCursor {
             return nil
         }
         if let left = remaining { remaining = left - 1 }
-        return try shape?.apply(document) ?? document
+        return document
     }
 
     /// The stream whose first document comes next; nil when all are at their end.
     private func nextStream(wanted: Int?, _ context: CommandContext) async throws(QueryError) -> Int? {
-        guard order != nil else {
+        guard let order else {
             if let index = streams.firstIndex(where: { !$0.buffer.isEmpty }) { return index }
             while let index = streams.firstIndex(where: { !$0.isExhausted }) {
                 try await fill([index], wanted: wanted, context)
@@ -311,6 +343,13 @@ final class RouterCursor {
             let hungry = streams.indices.filter { streams[$0].buffer.isEmpty && !streams[$0].isExhausted }
             if hungry.isEmpty { break }
             try await fill(hungry, wanted: wanted, context)
+        }
+        if try !makeKeysBriefly() {
+            for index in streams.indices where streams[index].keys.isEmpty {
+                guard let first = streams[index].buffer.first else { continue }
+                let key = try await router.apart(context) { () throws(QueryError) in try order.totalKey(of: first) }
+                streams[index].keys = [key]
+            }
         }
         return try smallestStream()
     }

@@ -60,7 +60,11 @@ extension Router {
         var isSorted = false
         if isMerged, let sort = try query.sortSpecification(collation) {
             order = sort.breakingTies(as: descriptor.indexes.map(\.key))
-            shape = try FindShape(query)
+            let environment = given.environment(collation, nowMilliseconds: clock.wallMilliseconds)
+            let byteCount = given.projection.map { $0.byteCount + given.filter.byteCount } ?? 0
+            shape = try await hereOrApart(reading: byteCount, context) { () throws(QueryError) in
+                try FindShape(given, in: environment)
+            }
             isSorted = true
         } else if isMerged, let natural = try query.inNaturalOrder(of: descriptor) {
             (query, order, shape) = natural
@@ -157,9 +161,9 @@ struct FindArguments {
 
     /// The query's mistakes, when there is no collection whose groups would find them.
     func check() throws(QueryError) {
-        _ = try Filter(parsing: filter)
+        _ = try Filter(parsing: filter, context: environment())
         _ = try sortSpecification(collation.flatMap { (given) throws(QueryError) in try Collation.parse(given) })
-        _ = try parsedProjection()
+        _ = try parsedProjection(in: environment())
     }
 
     func sortSpecification(_ collation: Collation?) throws(QueryError) -> SortSpecification? {
@@ -169,9 +173,18 @@ struct FindArguments {
         return try SortSpecification(parsing: sort, collation: collation)
     }
 
-    func parsedProjection() throws(QueryError) -> Projection? {
+    /// What the query's expressions see where the router evaluates them in the place of a group.
+    func environment(_ collation: Collation? = nil, nowMilliseconds now: Int64 = 0) -> QueryContext {
+        var context = QueryContext(
+            nowMilliseconds: now, variables: variables?.map { ($0.name.string, $0.value) } ?? [],
+            randomSeed: UInt64(truncatingIfNeeded: now))
+        context.collation = collation
+        return context
+    }
+
+    func parsedProjection(in environment: QueryContext) throws(QueryError) -> Projection? {
         guard let projection else { return nil }
-        return try Projection(parsing: projection)
+        return try Projection(parsing: projection, context: environment)
     }
 
     /// What a group is asked.

@@ -64,6 +64,8 @@ extension FindArguments {
 /// What the router makes of a document that it merged by fields which the client may not want.
 struct FindShape {
     var projection: Projection?
+    /// Says which element a positional `$` of the projection stands for.
+    private var filter: Filter?
     var returnsKey = false
     var showsRecordID = false
 
@@ -71,8 +73,13 @@ struct FindShape {
     static let keyField = "$key"
     static let recordIDField = "$recordId"
 
-    init(_ query: FindArguments) throws(QueryError) {
-        projection = try query.parsedProjection()
+    init(_ query: FindArguments, in environment: QueryContext) throws(QueryError) {
+        projection = try query.parsedProjection(in: environment)
+        if let projection, projection.positionalPath != nil {
+            let filter = try Filter(parsing: query.filter, context: environment)
+            try projection.check(with: filter)
+            self.filter = filter
+        }
         returnsKey = query.returnsKey
         showsRecordID = query.showsRecordID
     }
@@ -82,7 +89,8 @@ struct FindShape {
         if returnsKey {
             shaped = document[Self.keyField]?.asDocument ?? Document()
         } else if let projection {
-            shaped = try projection.apply(document.removing(Self.recordIDField))
+            let index = try filter?.matchedArrayIndex(in: document, arrayPath: projection.positionalPath)
+            shaped = try projection.apply(document.removing(Self.recordIDField), matchedIndex: index)
         } else {
             return document
         }

@@ -95,7 +95,12 @@ extension Router {
             guard let share else { return (streams, .answered) }
             var turnBegan = clock.nanoseconds
             for place in streams.indices {
-                try streams[place].makeKeys(share.order)
+                streams[place] = try await hereOrApart(context) {
+                    [stream = streams[place], order = share.order] () throws(QueryError) in
+                    var stream = stream
+                    try stream.makeKeys(order)
+                    return stream
+                }
                 try await makeWay(since: &turnBegan)
             }
             return (streams, streams.suffice(for: share.needed, share: Int(share.count)) ? .answered : .sharesTooSmall)

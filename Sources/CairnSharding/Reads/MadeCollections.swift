@@ -107,7 +107,7 @@ extension Router {
         }
         found.removeFirst(min(found.count, Int(clamping: query.skip)))
         if query.limit > 0 { found = Array(found.prefix(Int(clamping: query.limit))) }
-        if let projection = try query.parsedProjection() {
+        if let projection = try query.parsedProjection(in: query.environment(collation)) {
             for index in found.indices { found[index] = try projection.apply(found[index]) }
         }
         return found

@@ -28,7 +28,7 @@ extension FindArguments {
         hidden.projection = ["_id": 0]
         let rest = projection.removing("_id")
         asked.projection = rest.isEmpty ? nil : rest
-        return (asked, order, try FindShape(hidden))
+        return (asked, order, try FindShape(hidden, in: QueryContext()))
     }
 
     /// The fields by whose values the documents of a group come, as far as the query says.

@@ -91,11 +91,13 @@ extension Router {
         (body.collation, body.variables) = (change.collation, change.variables)
         let questions = targets.questions(.find, body.document, of: descriptor)
         let replies = try await caller.ask(questions + confirmations, context).replies()
-        var best: (chunk: ChunkReference, document: Document)?
-        for (chunk, reply) in zip(targets.chunks, replies) {
-            guard let document = reply.documents.first else { continue }
-            if let former = best, try order.compare(document, former.document) >= 0 { continue }
-            best = (chunk, document)
+        let firsts = zip(targets.chunks, replies).compactMap { chunk, reply in
+            reply.documents.first.map { (chunk: chunk, document: $0) }
+        }
+        let best = try await hereOrApart(context) { () throws(QueryError) in
+            var best = firsts.first
+            for next in firsts.dropFirst() where try order.compare(next.document, best!.document) < 0 { best = next }
+            return best
         }
         return best.flatMap { best in best.document["_id"].map { (best.chunk, $0) } }
     }
