@@ -126,6 +126,26 @@ import Testing
         #expect(try copy.find([:]) == [["_id": 1, "n": 1]])
     }
 
+    @Test func C11_aWriteWhoseResultsTheOriginalHasExpiredIsNotDoneAgainInTheCopy() throws {
+        let original = try TestGroup()
+        try original.start()
+        try original.insert(["_id": 1, "n": 0])
+        var write = original.request(.update, [:], [["q": ["_id": 1], "u": ["$inc": ["n": 1]]]], session: .test(1, 10))
+        try original.run(write)
+        let ahead: Document = ["before": .int64(Int64(original.now) + 3_600_000), "forget": 0]
+        try original.run(GroupRequest(.expireSessions, collection: .system, body: ahead))
+
+        let copy = try TestGroup()
+        copy.descriptor.retriesUntil = Int64(copy.now) + 600_000
+        try copy.start()
+        try copy.run(copy.request(.adopt, ["share": "sessions"], try changes(original, .sessions)))
+        try copy.insert(["_id": 1, "n": 1])
+        #expect(try copy.error(write).code == .incompleteTransactionHistory)
+        write.session = .test(1, 11)
+        try copy.run(write)
+        #expect(try copy.find([:]) == [["_id": 1, "n": 2]])
+    }
+
     @Test func C11_aCopyAnswersForTheSessionsOfItsOriginal() throws {
         let original = try TestGroup()
         try original.start()

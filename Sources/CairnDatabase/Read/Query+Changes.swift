@@ -39,8 +39,8 @@ extension Query {
                 documents.append(Document(trusted: value))
             case .keys: documents.append(["k": .binary(tail)])
             case .sessions:
-                // A record without results could only say that they are no longer kept.
-                guard let value, try !SessionRecord(decoding: value).isExpired else { continue }
+                // Also those without results: a leader whose wall clock is ahead expires what clients still retry.
+                guard let value else { continue }
                 documents.append(["k": .binary(tail), "r": .binary(Binary(value))])
             }
             bytes += documents.last!.byteCount

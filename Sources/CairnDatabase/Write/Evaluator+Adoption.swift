@@ -90,7 +90,8 @@ extension Evaluator {
 
     /// A write's record, with what the groups of the collection's original did under its number.
     ///
-    /// - Throws: ``QueryError`` 225 (TransactionTooOld) when they carried out a later write of the session.
+    /// - Throws: ``QueryError`` 225 (TransactionTooOld) when they carried out a later write of the session; 217
+    ///   (IncompleteTransactionHistory) when they have forgotten the results of this one.
     func withAdopted(
         _ record: SessionRecord, _ stamp: SessionStamp, _ session: SessionID, _ collection: CollectionState,
         _ context: EvaluationContext
@@ -103,6 +104,9 @@ extension Evaluator {
         }
         var record = record
         if adopted.transactionNumber == stamp.transactionNumber { record.add(adopted) }
+        guard !record.isExpired else {
+            throw QueryError(.incompleteTransactionHistory, "the results of this write are no longer kept")
+        }
         return record
     }
 

@@ -121,6 +121,7 @@ struct SessionRecord: Hashable {
 
     /// Adds what another group did under the same number.
     mutating func add(_ other: SessionRecord) {
+        isExpired = isExpired || other.isExpired
         for statement in other.statements where result(of: statement) == nil {
             add(statement, other.result(of: statement)!)
         }
