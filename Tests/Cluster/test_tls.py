@@ -25,7 +25,8 @@ from timing import in_time
 
 CAIRN = os.environ.get("CAIRN_BINARY", str(ROOT / ".build/release/cairn"))
 FAKETIME = ["faketime", "-f"]
-HERD = 800
+# On a slow machine twice as many take the 10 s after which a node ends a handshake.
+HERD = 400
 
 
 def cairn(*words, before=(), check=True, **environment):
@@ -167,7 +168,7 @@ def test_F08_a_herd_that_leaves_in_its_handshakes_holds_no_loop(secure):
     context = secure.certificates.context(secure.certificates.ada)
     with contextlib.ExitStack() as stack:
         stack.callback(secure.run, "resume", 1)
-        herd = [Newcomer(secure.base, context) for _ in range(HERD * 3 // 4)]
+        herd = [Newcomer(secure.base, context) for _ in range(HERD * 3 // 2)]
         for newcomer in herd:
             stack.enter_context(newcomer.socket)
             newcomer.send()
