@@ -50,9 +50,10 @@ struct FieldPath: Sendable, Hashable, CustomStringConvertible {
     }
 
     /// What stands between the dots. Most paths have none, and to go through characters takes long.
+    /// Of too many parts, the first that is too much has all the rest.
     static func parts(of path: String) -> [Substring] {
         guard path.utf8.contains(UInt8(ascii: ".")) else { return [path[...]] }
-        return path.split(separator: ".", omittingEmptySubsequences: false)
+        return path.split(separator: ".", maxSplits: depthMax, omittingEmptySubsequences: false)
     }
 
     /// A path as filters take it: an empty component is a field with an empty name there.

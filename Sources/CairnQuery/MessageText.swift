@@ -3,7 +3,7 @@ import Foundation
 
 extension Value {
     /// Bytes of a value that a message shows; of a longer one the beginning.
-    private static let shownBytesMax = 4 << 10
+    fileprivate static let shownBytesMax = 4 << 10
 
     /// The value as MongoDB writes it into the message of a duplicate key, which programs take apart.
     public var messageText: String {
@@ -41,5 +41,19 @@ extension Value {
             text += (text.isEmpty ? "" : ", ") + show(element)
         }
         return text.isEmpty ? open + close : "\(open) \(text) \(close)"
+    }
+}
+
+/// For messages that quote what a client has sent or stored: its Extended JSON, and of a long one the beginning.
+extension DefaultStringInterpolation {
+    package mutating func appendInterpolation(brief document: Document) {
+        let text = ExtendedJSON.beginning(of: document, bytesMax: Value.shownBytesMax)
+        appendLiteral(text)
+        if text.utf8.count >= Value.shownBytesMax { appendLiteral("...") }
+    }
+
+    package mutating func appendInterpolation(brief value: Value) {
+        if let document = value.asDocument { return appendInterpolation(brief: document) }
+        appendLiteral(MemorySize.of(value) > Value.shownBytesMax ? value.messageText : value.description)
     }
 }

@@ -34,6 +34,16 @@ public struct QueryContext: Sendable {
     /// Names among ``variables`` that a stage of the pipeline has bound, so that other nodes do not know them.
     private(set) var localVariables: Set<String> = []
 
+    /// Whether the time and the user are not known yet, so that no constant may be made of them.
+    private(set) var isOutsideCommand = false
+
+    /// For a filter that is parsed without the command that is going to use it.
+    package static func outsideCommand(_ collation: Collation?) -> QueryContext {
+        var context = QueryContext()
+        (context.collation, context.isOutsideCommand) = (collation, true)
+        return context
+    }
+
     mutating func bindLocally(_ values: [(name: String, value: Value)]) {
         variables += values
         localVariables.formUnion(values.map(\.name))

@@ -6,6 +6,9 @@ import CairnBSON
 /// It is the one error type from the query language up to the wire; modules below have their own and are wrapped
 /// where they surface.
 public struct QueryError: Error, Hashable, Sendable, CustomStringConvertible {
+    /// A message may quote a name of any length, and goes into answers, profiles and logs.
+    private static let messageBytesMax = 64 << 10
+
     public let code: ErrorCode
     public let message: String
     /// Fields that the reply carries beside `code`, `codeName` and `errmsg`.
@@ -13,7 +16,9 @@ public struct QueryError: Error, Hashable, Sendable, CustomStringConvertible {
 
     public init(_ code: ErrorCode, _ message: String, details: Document? = nil) {
         self.code = code
-        self.message = message
+        self.message =
+            message.utf8.count <= Self.messageBytesMax
+            ? message : String(decoding: message.utf8.prefix(Self.messageBytesMax), as: UTF8.self) + "..."
         self.details = details
     }
 

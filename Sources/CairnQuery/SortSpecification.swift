@@ -31,7 +31,8 @@ public struct SortSpecification: Sendable {
             case .document(let inner) where inner.contains("$meta"):
                 throw QueryError(.badValue, "$meta sort is not supported: there is no text index")
             case .document, .array:
-                throw QueryError(ErrorCode(15974), "Illegal key in $sort specification: \(name): \(element.value)")
+                throw QueryError(
+                    ErrorCode(15974), "Illegal key in $sort specification: \(name): \(brief: element.value)")
             default: break
             }
             guard let direction = element.value.int64Exactly, direction == 1 || direction == -1 else {
@@ -49,8 +50,8 @@ public struct SortSpecification: Sendable {
                 throw QueryError(.emptyFieldPathComponent, "FieldPath cannot be constructed with empty string")
             }
             parts.append(Part(path: try ExpressionParser.fieldPath(name), isDescending: direction == -1))
+            guard parts.count <= 32 else { throw QueryError(.badValue, "too many compound keys") }
         }
-        guard parts.count <= 32 else { throw QueryError(.badValue, "too many compound keys") }
         self.parts = parts
         natural = nil
         keys = IndexKeyExtractor(paths: parts.map(\.path))

@@ -109,6 +109,9 @@ public final class WorkMeter: Sendable {
         try count(steps)
     }
 
+    /// Counts, beforehand, the parsing of a filter or a stage of so many bytes.
+    package static func pass(parsing byteCount: Int) throws(QueryError) { try pass(byteCount >> 1) }
+
     /// Counts the copying of bytes.
     @inline(__always)
     public static func count(bytes: Int) throws(QueryError) { try count(1 &+ bytes >> 6) }

@@ -36,7 +36,7 @@ import Testing
 
     @Test func aFilterStandsInForTimes() throws {
         _ = try profiler.apply(
-            Profiler.Change(level: 1, filter: .set(try Filter(parsing: ["op": "query"]))), to: "d")
+            Profiler.Change(level: 1, filter: .set(StoredFilter(["op": "query"]))), to: "d")
         let interest = try #require(profiler.interest(in: "d", nanoseconds: 1))
         #expect(profiler.add(["op": "insert"], of: "d", interest) == false)
         #expect(profiler.add(["op": "query"], of: "d", interest) == true)

@@ -33,7 +33,7 @@ def raw_command(address, command, seconds=20):
     body = bson.encode(command)
     with socket.create_connection((host, int(port)), timeout=seconds) as connection:
         connection.sendall(struct.pack("<iiiiI", 21 + len(body), 1, 0, 2013, 0) + b"\0" + body)
-        reply = b""
+        reply = bytearray()
         while len(reply) < 4 or len(reply) < struct.unpack("<i", reply[:4])[0]:
             piece = connection.recv(65536)
             assert piece, "the node closed the connection"

@@ -55,3 +55,31 @@ def test_a_value_is_no_expression_once_it_is_worked_out(db, stones):
 
 def test_an_unknown_variable_is_an_error_of_the_statement(db, stones):
     assert code(stones.update_one, {"_id": 1}, [{"$set": {"b": "$$nothing"}}], let={"v": 1}) == 17276
+
+
+def test_explain_sees_them(db, stones):
+    query = {"$expr": {"$gte": ["$a", "$$least"]}}
+    for command in [
+        {"find": "stones", "filter": query},
+        {"aggregate": "stones", "pipeline": [{"$match": query}], "cursor": {}},
+    ]:
+        reply = db.command("explain", {**command, "let": {"least": {"$add": [10, 5]}}})
+        parts = reply.get("shards", {"": reply}).values()
+        assert sum(part["executionStats"]["nReturned"] for part in parts) == 5
+    deletion = {"delete": "stones", "deletes": [{"q": query, "limit": 0}]}
+    reply = db.command("explain", {**deletion, "let": {"least": 15}})
+    parts = reply["executionStats"]["executionStages"]["shards"]
+    assert sum(part["executionStages"]["nWouldDelete"] for part in parts) == 5
+
+
+def test_collections_that_the_router_makes_see_them_and_the_time(db):
+    query = {"$expr": {"$eq": ["$_id", "$$name"]}}
+    shown = {"year": {"$year": "$$NOW"}}
+    found = db.client.config.shards.find_one(query, shown, let={"name": "g2"})
+    assert found["_id"] == "g2" and found["year"] > 2020
+
+
+def test_an_id_that_depends_on_the_time_is_looked_for_in_its_group(db, stones):
+    for n in range(1, 20):
+        wanted = {"$cond": [{"$gt": [{"$year": "$$NOW"}, 2020]}, n, 0]}
+        assert stones.find_one({"$expr": {"$eq": ["$_id", wanted]}})["a"] == n

@@ -69,3 +69,46 @@ def test_F11_a_projection_behind_a_merge_ends_with_its_time(db):
     cursor = db.c.find({}, costly, show_record_id=True).sort("n").limit(1)
     with pytest.raises(ExecutionTimeout):
         next(cursor.max_time_ms(500))
+
+
+def test_F11_an_upserted_document_is_projected_before_it_is_stored(db):
+    def upsert(shown):
+        change = {"$set": {"n": 0}}
+        return db.c.find_one_and_update(
+            {"_id": 1}, change, {"x": shown}, upsert=True, return_document=True
+        )
+
+    with pytest.raises(OperationFailure, match="zero"):
+        upsert({"$divide": [1, "$n"]})
+    assert db.c.count_documents({}) == 0
+    numbers = {"$range": ["$n", 1_000]}
+    costly = {"$max": {"$map": {"input": numbers, "in": {"$sum": numbers}}}}
+    assert upsert(costly) == {"_id": 1, "x": 499_500}
+
+
+def test_F11_many_filters_behind_many_stages(db):
+    db.c.insert_one({"_id": 1})
+    stages = [{"$set": {"a": 1}}] * 300 + [{"$match": {"b": None}}] * 300
+    assert list(db.c.aggregate(stages)) == [{"_id": 1, "a": 1}]
+
+
+def test_F09_distinct_values_of_a_view(db):
+    db.c.insert_many({"v": LONG} for _ in range(3))
+    db.create_collection("v", viewOn="c", pipeline=[])
+    assert db.v.distinct("v") == sorted(LONG)
+
+
+def test_F09_a_message_quotes_the_beginning_of_a_document(db):
+    db.c.insert_one({"_id": 1, **WIDE})
+    with pytest.raises(OperationFailure, match='"f1"') as refused:
+        db.c.aggregate([{"$replaceWith": "$f0"}])
+    assert len(refused.value.details["errmsg"]) < 5_000
+
+
+def test_F05_a_wildcard_index_of_many_paths(db):
+    paths = {f"f{n}": 1 for n in range(0, 3_000, 2)}
+    db.c.create_index("$**", wildcardProjection=paths)
+    db.c.insert_one({f"f{n}": n for n in range(1_500)})
+    for n, stage in [(1_498, "IXSCAN"), (1_499, "COLLSCAN")]:
+        assert db.c.count_documents({f"f{n}": n}) == 1
+        assert stage in str(db.c.find({f"f{n}": n}).explain())

@@ -54,12 +54,11 @@ final class IndexState: Sendable {
             rules = .unknown
         }
         isSuccessor = descriptor.predecessor != nil
-        var context = QueryContext()
-        context.collation = collation
         var extractor = try IndexKeyExtractor(
-            pattern: descriptor.key, isSparse: descriptor.isSparse,
-            partialFilter: try descriptor.partialFilter.map { try Filter(parsing: $0, context: context) },
-            wildcardProjection: descriptor.wildcardProjection, collation: collation)
+            pattern: descriptor.key, isSparse: descriptor.isSparse, wildcardProjection: descriptor.wildcardProjection,
+            collation: collation)
+        extractor.condition = descriptor.partialFilter.map { StoredFilter($0, collation: collation) }
+        if let mistake = extractor.condition?.knownMistake { throw mistake }
         extractor.hasFormerSparseKeys = rules == .former
         self.extractor = extractor
         paths = descriptor.key.map(\.name.string)
@@ -151,6 +150,12 @@ final class CollectionState: Sendable {
         indexKeys = collection.indexKeys
         self.indexes = indexes
         self.owned = owned ?? collection.owned
+    }
+
+    /// Parses the long filters that a write is going to need. Not for a loop.
+    func prepareFilters() {
+        validation?.filter.prepare()
+        for index in indexes { index.extractor.condition?.prepare() }
     }
 
     private static func idIndex(of descriptor: CollectionDescriptor) -> IndexDescriptor {

@@ -38,7 +38,7 @@ extension Planner {
         }
         guard hinted.count <= 1 else {
             throw QueryError(
-                .badValue, "Hint matched multiple indexes, must hint by index name: \(hint)")
+                .badValue, "Hint matched multiple indexes, must hint by index name: \(brief: hint)")
         }
         let index = hinted.first
         // While it waits to be rebuilt, programs that name it go on.

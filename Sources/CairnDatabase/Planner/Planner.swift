@@ -90,7 +90,7 @@ struct Planner {
         // An index serves neither unless its first field is among these.
         let leading = filter.constrainedPaths + (sort.map { [$0.fields[0].path] } ?? [])
         func consider(_ index: IndexState) throws {
-            let isPartial = index.descriptor.isSparse || index.extractor.partialFilter != nil
+            let isPartial = index.descriptor.isSparse || index.extractor.condition != nil
             guard index.extractor.wildcard != nil || isPartial || leading.contains(index.paths[0]), isUsable(index)
             else { return }
             if index.extractor.wildcard != nil, sort != nil, filter.isAlwaysTrue { return }
@@ -104,7 +104,8 @@ struct Planner {
                 // Else it is quicker to ask each document whether it has one of the values.
                 if isShort(index, listed) { bounds = listed }
             }
-            guard covers(index, bounds, filter) else { return }
+            // That may be so for want of steps, and then no plan must be made of it.
+            guard try covers(index, bounds, filter) else { return try WorkMeter.count() }
             let direction = direction(index, bounds, sort)
             guard bounds.isBounded || (sort != nil && direction != nil) || isPartial && isShort(index, bounds) else {
                 return
@@ -167,7 +168,7 @@ struct Planner {
         guard let shown = needs.shown, needs.isDistinct || collection.cappedLimits == nil else { return nil }
         var best: (plan: Plan, index: IndexState)?
         for index in collection.indexes where isUsable(index) {
-            guard !index.descriptor.isSparse, index.extractor.partialFilter == nil else { continue }
+            guard !index.descriptor.isSparse, index.extractor.condition == nil else { continue }
             if let best, best.index.paths.count <= index.paths.count { continue }
             let access = Access.index(index, IndexBounds(index, filter), descending: false)
             let plan = Plan(access: access, providesSort: true)
@@ -201,7 +202,7 @@ struct Planner {
     }
 
     /// Whether every document that matches is in the index.
-    private func covers(_ index: IndexState, _ bounds: IndexBounds, _ filter: Filter) -> Bool {
+    private func covers(_ index: IndexState, _ bounds: IndexBounds, _ filter: Filter) throws -> Bool {
         // A wildcard index has no entry of a document that lacks the path.
         if index.extractor.wildcard != nil, !bounds.isBounded { return false }
         // A document with none of a sparse index's fields is not in it.
@@ -210,8 +211,8 @@ struct Planner {
         {
             return false
         }
-        guard let partial = index.extractor.partialFilter else { return true }
-        return filter.implies(partial)
+        guard let partial = index.extractor.condition else { return true }
+        return filter.implies(try partial.filter())
     }
 
     /// Whether the index gives the order read backwards (true) or forwards (false); nil when it does not give it.

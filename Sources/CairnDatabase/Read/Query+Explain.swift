@@ -25,9 +25,10 @@ extension Query {
         let name = first.name.string
         let given = first.value.asDocument ?? command
         if name == "aggregate" { return GroupReply(body: try explainAggregate(given, verbosity)) }
-        let explained = try ExplainedCommand(name, given, in: collection, context: queryContext())
+        let variables = given["let"]?.asDocument
+        let explained = try ExplainedCommand(name, given, in: collection, context: queryContext(variables))
         let stream = try QueryStream(
-            view: makeView(), collection: collection, arguments: explained.arguments, context: queryContext(),
+            view: makeView(), collection: collection, arguments: explained.arguments, context: queryContext(variables),
             options: options)
         var counts: PlanStages.Counts?
         if verbosity != .queryPlanner {
@@ -38,7 +39,7 @@ extension Query {
         }
         let body = try explanation(explained, stream, counts, verbosity) { plan, view throws in
             try QueryStream(
-                view: view, collection: collection, arguments: explained.arguments, context: queryContext(),
+                view: view, collection: collection, arguments: explained.arguments, context: queryContext(variables),
                 options: options, following: plan)
         }
         return GroupReply(body: body)

@@ -23,7 +23,11 @@ extension Evaluator {
         // What cannot be parsed must not get into the log: every replica would stumble over it.
         let state = try CollectionState(
             new, group: catalog.group, flags: [:], previous: nil, at: Version(rawValue: 0))
-        if new.options["validator"] != old?.descriptor.options["validator"] { _ = try state.validation?.filter.get() }
+        if new.options["validator"] != old?.descriptor.options["validator"],
+            let mistake = state.validation?.filter.knownMistake
+        {
+            throw mistake
+        }
         let oldIndexes = old?.descriptor.indexes ?? []
         let known = Set(oldIndexes.map(\.id))
         let kept = Set(new.indexes.map(\.id))

@@ -78,9 +78,10 @@ extension Evaluator {
                 result.n = 1
                 result.nModified = outcome.isModified ? 1 : 0
             } else if statement.isUpsert {
-                let inserted = try upsert(statement, at: 0, into: collection, context)
+                let inserted = try upsert(statement, at: 0, into: collection, context) { new in
+                    if returnsNew { image = try self.image(of: new, projection, statement.filter) }
+                }
                 result = StatementResult(n: 1, nModified: 0, upserted: inserted["_id"])
-                if returnsNew { image = try Self.project(inserted, projection, statement.filter) }
             }
         }
         if let image { result.keep(image: image) }

@@ -178,8 +178,11 @@ extension Evaluator {
     }
 
     /// Inserts the document that an update without a match asks for.
+    ///
+    /// - Parameter willWrite: told of the document before anything is written; may throw to prevent it.
     func upsert(
-        _ statement: UpdateStatement, at index: Int, into collection: CollectionState, _ context: EvaluationContext
+        _ statement: UpdateStatement, at index: Int, into collection: CollectionState, _ context: EvaluationContext,
+        willWrite: (Document) throws -> Void = { _ in }
     ) throws -> Document {
         let seconds = UInt32(truncatingIfNeeded: context.nowMilliseconds / 1_000)
         let (id, validation) = (objectIDs.next(seconds: seconds), validation(of: collection))
@@ -193,6 +196,7 @@ extension Evaluator {
             return (document, key)
         }
         do {
+            try willWrite(document)
             try insert(document, at: index, record: key, into: collection, validation: nil)
         } catch let need as Unprepared {
             throw need.keeping((document, key), of: .upsert, on: Document())

@@ -24,8 +24,8 @@ final class Evaluator {
 
     private var proposals: ProposalQueue
 
-    /// Whether the request at hand is exempt from the rules of its collection (`bypassDocumentValidation`).
-    private var bypassesValidation = false
+    /// The time by which the request at hand is validated; nil when it is exempt (`bypassDocumentValidation`).
+    private var validatesAt: Int64?
     /// Whether all of the request at hand goes into one log entry, without a pause.
     private(set) var isIndivisible = false
     /// Whether it consists of statements, which can wait for room. What a node asks of itself comes one at a time.
@@ -353,7 +353,7 @@ final class Evaluator {
         (waitsForRoom, holdsRoom) = (false, false)
         limit.setMayUseDisk(mode == .any)
         defer { limit.setMayUseDisk(true) }
-        bypassesValidation = WriteBody(request.body).bypassesValidation
+        validatesAt = WriteBody(request.body).bypassesValidation ? nil : Int64(clamping: context.nowMilliseconds)
         meter = WorkMeter(steps: options.stepsAtOnce)
         do {
             let evaluation = try meter.run { () throws in
@@ -423,7 +423,7 @@ final class Evaluator {
 
     /// The rule that documents of the request at hand have to keep.
     func validation(of collection: CollectionState) -> DocumentValidation? {
-        bypassesValidation ? nil : collection.validation
+        validatesAt.flatMap { collection.validation?.at(nowMilliseconds: $0) }
     }
 
     /// The collection that a write is about, once the epochs agree.

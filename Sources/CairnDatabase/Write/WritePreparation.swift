@@ -48,6 +48,7 @@ struct WritePreparation: Sendable {
     func run(isOverdue: (@Sendable () -> Bool)? = nil) throws -> PreparedWrite {
         let memory = MemoryAccount(bytesMax: .max, parent: options.queryMemory)
         let meter = WorkMeter(memory: memory, interruption: interruption, isOverdue: isOverdue)
+        collection?.prepareFilters()
         var prepared = known
         prepared.hasReaders = true
         if case .statement(let need) = purpose, let work = need.work {
@@ -124,7 +125,8 @@ struct WritePreparation: Sendable {
             return
         }
         guard let collection else { return }
-        let validation = WriteBody(request.body).bypassesValidation ? nil : collection.validation
+        let rule = WriteBody(request.body).bypassesValidation ? nil : collection.validation
+        let validation = rule?.at(nowMilliseconds: context.nowMilliseconds)
         let limit = ReadLimit(mayUseDisk: true, isMetered: true)
         var search = StatementSearch(
             view: view(limit), collection: collection, since: since)

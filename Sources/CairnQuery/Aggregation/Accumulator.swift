@@ -295,7 +295,7 @@ final class MergeObjectsAccumulator: Accumulator {
         guard case .document(let document) = value else {
             throw QueryError(
                 ErrorCode(40400),
-                "$mergeObjects requires object inputs, but input \(value) is of type \(value.type.alias)")
+                "$mergeObjects requires object inputs, but input \(brief: value) is of type \(value.type.alias)")
         }
         try WorkMeter.pass((merged.byteCount + document.byteCount) >> 2)
         merged = ExpressionOperators.merge(merged, document)

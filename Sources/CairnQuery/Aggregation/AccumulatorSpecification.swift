@@ -54,7 +54,7 @@ struct AccumulatorSpecification: Sendable {
         func fields(_ names: [String]) throws(QueryError) -> Document {
             guard case .document(let document) = operand else {
                 throw QueryError(
-                    ErrorCode(5_787_900), "specification must be an object; found \(accumulator): \(operand)")
+                    ErrorCode(5_787_900), "specification must be an object; found \(accumulator): \(brief: operand)")
             }
             for element in document where !names.contains(element.name.string) {
                 throw QueryError(ErrorCode(5_787_901), "Unknown argument for \(accumulator) operator: \(element.name)")
@@ -122,7 +122,8 @@ struct AccumulatorSpecification: Sendable {
                 guard case .array(let array)? = p, !array.isEmpty else {
                     throw QueryError(
                         ErrorCode(7_750_301),
-                        "The $percentile 'p' field must be an array of numbers from [0.0, 1.0], but found: \(document["p"] ?? .null)"
+                        "The $percentile 'p' field must be an array of numbers from [0.0, 1.0], but found: "
+                            + "\(brief: document["p"] ?? .null)"
                     )
                 }
                 ranks = []
@@ -130,7 +131,8 @@ struct AccumulatorSpecification: Sendable {
                     guard let rank = value.numericDouble, rank >= 0, rank <= 1 else {
                         throw QueryError(
                             ErrorCode(7_750_303),
-                            "The $percentile 'p' field must be an array of numbers from [0.0, 1.0], but found: \(value)"
+                            "The $percentile 'p' field must be an array of numbers from [0.0, 1.0], but found: "
+                                + "\(brief: value)"
                         )
                     }
                     ranks.append(rank)
@@ -193,10 +195,10 @@ struct AccumulatorSpecification: Sendable {
     static func count(_ value: Value?) throws(QueryError) -> Int {
         guard let value, value.isNumber else {
             throw QueryError(
-                ErrorCode(5_787_902), "Value for 'n' must be of integral type, but found \(value ?? .null)")
+                ErrorCode(5_787_902), "Value for 'n' must be of integral type, but found \(brief: value ?? .null)")
         }
         guard let count = value.int64Exactly.flatMap({ Int(exactly: $0) }) else {
-            throw QueryError(ErrorCode(5_787_903), "Value for 'n' must be of integral type, but found \(value)")
+            throw QueryError(ErrorCode(5_787_903), "Value for 'n' must be of integral type, but found \(brief: value)")
         }
         guard count > 0 else {
             throw QueryError(ErrorCode(5_787_908), "'n' must be greater than 0, found \(value)")

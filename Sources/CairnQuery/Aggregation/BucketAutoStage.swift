@@ -59,7 +59,9 @@ final class BucketAutoRunner: BlockingRunner {
         guard number.isFinite else {
             throw QueryError(
                 ErrorCode(40259),
-                "$bucketAuto can specify a 'granularity' with numeric boundaries only, but found a value of \(value)")
+                "$bucketAuto can specify a 'granularity' with numeric boundaries only, but found a value of "
+                    + "\(brief: value)"
+            )
         }
         guard number >= 0 else {
             throw QueryError(

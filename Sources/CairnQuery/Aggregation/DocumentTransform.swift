@@ -75,7 +75,7 @@ enum DocumentTransform: Sendable {
                     ErrorCode(40228),
                     "'\(name)' expression must evaluate to an object, but resulting value was: "
                         + "\(value.map(\.description) ?? "MISSING"). Type of resulting value: '\(value?.type.alias ?? "missing")'. "
-                        + "Input document: \(document)")
+                        + "Input document: \(brief: document)")
             }
             return root
         }

@@ -91,6 +91,7 @@ public struct Pipeline: Sendable {
                 throw QueryError(
                     ErrorCode(40601), "\(output.stageName) can only be the final stage in the pipeline")
             }
+            try WorkMeter.pass(parsing: stage.byteCount)
             let parsed = try parse(&parser, element.value, name)
             if case .output(let written)? = parsed.last?.stage {
                 if let refusal = parser.refusal(ofWriting: name) { throw refusal }
@@ -113,7 +114,7 @@ public struct Pipeline: Sendable {
             }
             steps += parsed
         }
-        self.steps = Self.optimized(steps)
+        self.steps = try Self.optimized(steps)
         self.output = output
         self.report = report
     }
@@ -185,7 +186,10 @@ public struct Pipeline: Sendable {
     // MARK: Optimizing
 
     /// Whether a filter may as well be asked before the stage, because the stage leaves alone what the filter looks at.
-    private static func commutes(_ filter: Filter, with stage: Stage) -> Bool {
+    private static func commutes(_ filter: Filter, with stage: Stage) throws(QueryError) -> Bool {
+        if case .match = stage { return false }
+        // Each filter may pass each stage.
+        try WorkMeter.pass(32 + filter.source.byteCount)
         if case .sort = stage { return true }
         guard let needed = filter.neededPaths, !needed.isEmpty else { return false }
         let paths = needed.compactMap { try? FieldPath(lenient: $0) }
@@ -200,11 +204,11 @@ public struct Pipeline: Sendable {
     }
 
     /// Puts filters as far to the front as they can go, where an index may serve them, and tells sorts how many documents will be wanted.
-    private static func optimized(_ steps: [Step]) -> [Step] {
+    private static func optimized(_ steps: [Step]) throws(QueryError) -> [Step] {
         var steps = steps
         var index = 1
         while index < steps.count {
-            if case .match(let filter) = steps[index].stage, commutes(filter, with: steps[index - 1].stage) {
+            if case .match(let filter) = steps[index].stage, try commutes(filter, with: steps[index - 1].stage) {
                 steps.swapAt(index, index - 1)
                 index = max(1, index - 1)
             } else {
@@ -259,6 +263,7 @@ public struct Pipeline: Sendable {
         case 0: filter = .all
         case 1: filter = filters[0]
         default:
+            try WorkMeter.pass(parsing: documents.reduce(0) { $0 + $1.byteCount })
             filter = try Filter(
                 parsing: ["$and": .array(BSONArray(documents.map(Value.document)))], context: context)
         }

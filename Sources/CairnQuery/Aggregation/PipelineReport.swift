@@ -41,7 +41,7 @@ extension StageParser {
     func collectionStatistics(_ value: Value) throws(QueryError) -> PipelineReport {
         guard case .document(let document) = value else {
             throw QueryError(
-                ErrorCode(5_447_000), "$collStats must take a nested object but found: $collStats: \(value)")
+                ErrorCode(5_447_000), "$collStats must take a nested object but found: $collStats: \(brief: value)")
         }
         var scale: Int64?
         var latency: PipelineReport.Latency?
@@ -85,7 +85,7 @@ extension StageParser {
 
     func planCacheStatistics(_ value: Value) throws(QueryError) -> PipelineReport {
         guard case .document(let document) = value, document.isEmpty else {
-            throw QueryError(.failedToParse, "$planCacheStats value must be an empty object. Found: \(value)")
+            throw QueryError(.failedToParse, "$planCacheStats value must be an empty object. Found: \(brief: value)")
         }
         return .planCacheStatistics
     }

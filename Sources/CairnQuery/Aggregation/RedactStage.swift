@@ -37,7 +37,8 @@ final class RedactRunner: StageRunner {
             return builder.finish()
         case let value:
             throw QueryError(
-                ErrorCode(17053), "$redact must evaluate to one of $$DESCEND, $$PRUNE or $$KEEP, not \(value ?? .null)")
+                ErrorCode(17053),
+                "$redact must evaluate to one of $$DESCEND, $$PRUNE or $$KEEP, not \(brief: value ?? .null)")
         }
     }
 

@@ -101,7 +101,8 @@ extension StageParser {
             guard Value.compare(lower, upper) < 0 else {
                 throw QueryError(
                     ErrorCode(40194),
-                    "The 'boundaries' option to $bucket must be sorted, but elements are not in ascending order (\(lower) is not less than \(upper))."
+                    "The 'boundaries' option to $bucket must be sorted, but elements are not in ascending order "
+                        + "(\(brief: lower) is not less than \(brief: upper))."
                 )
             }
         }
@@ -141,7 +142,7 @@ extension StageParser {
     private func constant(_ value: Value, _ code: ErrorCode, _ message: String) throws(QueryError) -> Value {
         var scope = VariableScope(context)
         guard let constant = try ExpressionProgram(parsing: value, scope: &scope).constant else {
-            throw QueryError(code, "\(message), but found: \(value)")
+            throw QueryError(code, "\(message), but found: \(brief: value)")
         }
         return constant ?? .null
     }
@@ -163,7 +164,8 @@ extension StageParser {
         }
         guard let count = buckets.intExactly, count > 0, count <= Int(Int32.max) else {
             throw QueryError(
-                ErrorCode(40243), "The $bucketAuto 'buckets' field must be a positive 32-bit integer, found: \(buckets)"
+                ErrorCode(40243),
+                "The $bucketAuto 'buckets' field must be a positive 32-bit integer, found: \(brief: buckets)"
             )
         }
         var scope = VariableScope(context)

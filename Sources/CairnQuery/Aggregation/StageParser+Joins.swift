@@ -107,7 +107,8 @@ extension StageParser {
         func text(_ name: String) throws(QueryError) -> String? {
             guard let value = document[name] else { return nil }
             guard let text = value.asString?.string else {
-                throw QueryError(.failedToParse, "$lookup argument '\(name)' must be a string, found \(name): \(value)")
+                throw QueryError(
+                    .failedToParse, "$lookup argument '\(name)' must be a string, found \(name): \(brief: value)")
             }
             return text
         }
@@ -134,7 +135,7 @@ extension StageParser {
             guard case .document(let bindings) = bindings else {
                 throw QueryError(
                     .failedToParse,
-                    "$lookup argument 'let: \(bindings)' must be an object, is type \(bindings.type.alias)")
+                    "$lookup argument 'let: \(brief: bindings)' must be an object, is type \(bindings.type.alias)")
             }
             guard document.contains("pipeline") else {
                 throw QueryError(.failedToParse, "$lookup with a 'let' argument must also specify 'pipeline'")

@@ -55,7 +55,7 @@ extension StageParser {
         case (.keepExisting, .discard), (.keepExisting, .fail), (.fail, .discard), (.fail, .fail):
             throw QueryError(
                 ErrorCode(51181),
-                "Combination of $merge modes 'whenMatched: \(document["whenMatched"] ?? "merge")' and "
+                "Combination of $merge modes 'whenMatched: \(brief: document["whenMatched"] ?? "merge")' and "
                     + "'whenNotMatched: \(whenNotMatched.rawValue)' is not supported")
         default: break
         }
@@ -99,6 +99,7 @@ extension StageParser {
 
     private func mergeFields(_ value: Value?) throws(QueryError) -> [FieldPath] {
         var paths: [FieldPath] = []
+        var seen: Set<FieldPath> = []
         switch value {
         case nil: return [try ExpressionParser.fieldPath("_id")]
         case .string(let name)?: paths.append(try ExpressionParser.fieldPath(name.string))
@@ -114,7 +115,7 @@ extension StageParser {
                         "$merge 'on' array elements must be strings, but found \(element.type.alias)")
                 }
                 let path = try ExpressionParser.fieldPath(name)
-                guard !paths.contains(path) else {
+                guard seen.insert(path).inserted else {
                     throw QueryError(ErrorCode(31465), "Found a duplicate field in the $merge.on list: '\(name)'")
                 }
                 paths.append(path)

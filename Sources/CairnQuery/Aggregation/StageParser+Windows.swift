@@ -132,7 +132,7 @@ struct WindowFunctionParser {
         case "$covariancePop", "$covarianceSamp":
             guard case .array(let array) = operand, array.count == 2, let x = array[0], let y = array[1] else {
                 throw QueryError(
-                    .failedToParse, "\(function) requires an array of two expressions, found \(operand)")
+                    .failedToParse, "\(function) requires an array of two expressions, found \(brief: operand)")
             }
             return .covariance(
                 isSample: function == "$covarianceSamp", try ExpressionProgram(parsing: x, scope: &scope),
@@ -189,7 +189,7 @@ struct WindowFunctionParser {
             throw QueryError(.failedToParse, "'$shift' requires 'by' as an integer value.")
         }
         guard let distance = try constant(by, "'$shift:by'").intExactly, distance.magnitude <= Int32.max else {
-            throw QueryError(.failedToParse, "'$shift:by' field must be an integer, but found by: \(by)")
+            throw QueryError(.failedToParse, "'$shift:by' field must be an integer, but found by: \(brief: by)")
         }
         let otherwise = try document["default"].map { (value) throws(QueryError) in
             try constant(value, "'$shift:default' expression")
@@ -207,13 +207,13 @@ struct WindowFunctionParser {
         case (let count?, nil):
             guard let number = count.intExactly, number > 0 else {
                 throw QueryError(
-                    .failedToParse, "'N' field must be an integer greater than zero, but found  N: \(count)")
+                    .failedToParse, "'N' field must be an integer greater than zero, but found  N: \(brief: count)")
             }
             return .expMovingAverage(input, .documents(number))
         case (nil, let alpha?):
             guard let number = alpha.numericDouble, number > 0, number < 1 else {
                 throw QueryError(
-                    .failedToParse, "'alpha' must be between 0 and 1 (exclusive), found alpha: \(alpha)")
+                    .failedToParse, "'alpha' must be between 0 and 1 (exclusive), found alpha: \(brief: alpha)")
             }
             return .expMovingAverage(input, .alpha(alpha))
         default:
@@ -237,7 +237,7 @@ struct WindowFunctionParser {
             unit = try DateUnit(value, function)
             guard unit?.fixedMilliseconds != nil else {
                 throw QueryError(
-                    ErrorCode(5_490_704), "unit must be 'week' or smaller, found: \(value)")
+                    ErrorCode(5_490_704), "unit must be 'week' or smaller, found: \(brief: value)")
             }
         }
         let input = try input(document, "input", function)
@@ -329,7 +329,7 @@ struct WindowFunctionParser {
         _ value: Value
     ) throws(QueryError) -> (WindowBounds.Bound<Value>, WindowBounds.Bound<Value>) {
         guard case .array(let array) = value, array.count == 2, let low = array[0], let high = array[1] else {
-            throw QueryError(.failedToParse, "Window bounds must be a 2-element array: \(value)")
+            throw QueryError(.failedToParse, "Window bounds must be a 2-element array: \(brief: value)")
         }
         let (lower, upper) = (try bound(low), try bound(high))
         if let least = lower.distance, let greatest = upper.distance, Value.compare(least, greatest) > 0 {

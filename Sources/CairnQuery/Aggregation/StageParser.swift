@@ -57,7 +57,8 @@ struct StageParser {
         "$limit": { (_, value, name) throws(QueryError) in
             guard value.isNumber, let count = Predicate.truncatedInteger(value), value.int64Exactly != nil else {
                 throw QueryError(
-                    ErrorCode(5_107_201), "invalid argument to $limit stage: Expected an integer: $limit: \(value)")
+                    ErrorCode(5_107_201),
+                    "invalid argument to $limit stage: Expected an integer: $limit: \(brief: value)")
             }
             guard count >= 0 else {
                 throw QueryError(
@@ -70,7 +71,8 @@ struct StageParser {
         "$skip": { (_, value, name) throws(QueryError) in
             guard value.isNumber, let count = value.int64Exactly else {
                 throw QueryError(
-                    ErrorCode(5_107_200), "invalid argument to $skip stage: Expected an integer: $skip: \(value)")
+                    ErrorCode(5_107_200), "invalid argument to $skip stage: Expected an integer: $skip: \(brief: value)"
+                )
             }
             guard count >= 0 else {
                 throw QueryError(

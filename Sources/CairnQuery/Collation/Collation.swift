@@ -26,7 +26,8 @@ public struct Collation: Hashable, Sendable {
             case "strength":
                 guard let number = element.value.intExactly, (1...5).contains(number) else {
                     throw QueryError(
-                        .badValue, "Enumeration value '\(element.value)' for field 'collation.strength' is not valid")
+                        .badValue,
+                        "Enumeration value '\(brief: element.value)' for field 'collation.strength' is not valid")
                 }
                 options.strength = number
             case "caseLevel": options.caseLevel = try flag(element)
@@ -45,20 +46,21 @@ public struct Collation: Hashable, Sendable {
         if options.locale == "simple" {
             guard document.allSatisfy({ $0.name == "locale" || $0.name == "version" }) else {
                 throw QueryError(
-                    .badValue, "If 'locale=simple' no other fields should be set in a collation: \(document)")
+                    .badValue, "If 'locale=simple' no other fields should be set in a collation: \(brief: document)")
             }
             return nil
         }
         guard let collator = Collator.shared(options) else {
-            throw QueryError(.badValue, "Field 'locale' is invalid in: \(document)")
+            throw QueryError(.badValue, "Field 'locale' is invalid in: \(brief: document)")
         }
         if collator.rules.backwards == true, options.strength == 1 {
-            throw QueryError(.badValue, "'backwards' is invalid with 'strength' of 1 in: \(document)")
+            throw QueryError(.badValue, "'backwards' is invalid with 'strength' of 1 in: \(brief: document)")
         }
         if options.caseFirst ?? "off" != "off", options.strength < 3, !options.caseLevel {
             throw QueryError(
                 .badValue,
-                "'caseFirst' is invalid unless 'caseLevel' is on or 'strength' is greater than 2 in: \(document)")
+                "'caseFirst' is invalid unless 'caseLevel' is on or 'strength' is greater than 2 in: \(brief: document)"
+            )
         }
         return Collation(collator: collator)
     }

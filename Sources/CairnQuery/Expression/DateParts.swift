@@ -79,7 +79,7 @@ extension ExpressionOperators {
             guard let number = value.intExactly else {
                 throw QueryError(
                     ErrorCode(40515),
-                    "'\(name)' must evaluate to an integer, found \(value.type.alias) with value :\(value)")
+                    "'\(name)' must evaluate to an integer, found \(value.type.alias) with value :\(brief: value)")
             }
             guard !isShort || Int16(exactly: number) != nil else {
                 throw QueryError(

@@ -164,7 +164,8 @@ indirect enum ExpressionNode: Sendable {
             var left = Int.max
             if let limit, let value = try limit.evaluate(&frame), !value.isNullish {
                 guard let count = value.intExactly, count > 0 else {
-                    throw QueryError(ErrorCode(327392), "$filter: limit must be a positive integer, found \(value)")
+                    throw QueryError(
+                        ErrorCode(327392), "$filter: limit must be a positive integer, found \(brief: value)")
                 }
                 left = count
             }

@@ -64,6 +64,9 @@ struct ExpressionParser {
         case .constant(let value):
             guard let tail, let value else { return .constant(value) }
             return .constant(try tail.descend(into: value, from: 0))
+        case .late(let value):
+            let node = ExpressionNode.nary({ _ in value() }, [])
+            return tail.map { .fieldOf(node, $0) } ?? node
         case .root: return tail.map(ExpressionNode.field) ?? .root
         case .slot(let slot): return .variable(slot: slot, path: tail)
         case nil:
@@ -97,7 +100,7 @@ struct ExpressionParser {
                 throw QueryError(
                     ErrorCode(15983),
                     "an expression specification must contain exactly one field, the name of the expression. Found "
-                        + "\(document.count) fields in \(document)")
+                        + "\(document.count) fields in \(brief: document)")
             }
             guard let parse = ExpressionOperators.table[name] else {
                 throw QueryError(.invalidPipelineOperator, "Unrecognized expression '\(name)'")
@@ -119,7 +122,8 @@ struct ExpressionParser {
                     "FieldPath field names may not contain '.'. Consider using $getField or $setField.")
             }
             if !names.insert(name).inserted {
-                throw QueryError(ErrorCode(16406), "duplicate field name specified in object literal: \(document)")
+                throw QueryError(
+                    ErrorCode(16406), "duplicate field name specified in object literal: \(brief: document)")
             }
             fields.append((name, try parse(element.value)))
         }

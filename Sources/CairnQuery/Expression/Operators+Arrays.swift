@@ -285,7 +285,8 @@ extension ExpressionOperators {
     static func bound(_ values: [Value?], _ index: Int, _ name: String) throws(QueryError) -> Int? {
         guard index < values.count else { return nil }
         guard let bound = values[index]?.intExactly else {
-            throw QueryError(ErrorCode(40096), "\(name) requires an integral index, found: \(values[index] ?? .null)")
+            throw QueryError(
+                ErrorCode(40096), "\(name) requires an integral index, found: \(brief: values[index] ?? .null)")
         }
         guard bound >= 0 else {
             throw QueryError(ErrorCode(40097), "\(name) requires a nonnegative index, found: \(bound)")
@@ -348,7 +349,7 @@ extension ExpressionOperators {
         for value in values[..<count] {
             guard let value, !value.isNullish else { return .null }
             guard case .array(let array) = value else {
-                throw QueryError(ErrorCode(34468), "$zip found a non-array expression in input: \(value)")
+                throw QueryError(ErrorCode(34468), "$zip found a non-array expression in input: \(brief: value)")
             }
             arrays.append(Array(array))
         }

@@ -68,7 +68,7 @@ extension ExpressionOperators {
         guard let index = days.firstIndex(where: { $0 == text || $0.prefix(3) == text }) else {
             throw QueryError(
                 ErrorCode(5_439_016),
-                "\(name) parameter 'startOfWeek' value cannot be recognized as a day of a week: \(value)")
+                "\(name) parameter 'startOfWeek' value cannot be recognized as a day of a week: \(brief: value)")
         }
         return index + 1
     }
@@ -79,7 +79,8 @@ extension ExpressionOperators {
         guard let size = value.int64Exactly else {
             throw QueryError(
                 ErrorCode(5_439_017),
-                "$dateTrunc requires 'binSize' to be a 64-bit integer, but got value '\(value)' of type \(value.type.alias)"
+                "$dateTrunc requires 'binSize' to be a 64-bit integer, but got value '\(brief: value)' of type "
+                    + "\(value.type.alias)"
             )
         }
         guard size > 0 else {

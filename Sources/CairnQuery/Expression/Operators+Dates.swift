@@ -51,7 +51,8 @@ extension ExpressionOperators {
                             guard let text = value.asString?.string else {
                                 throw QueryError(
                                     .conversionFailure,
-                                    "$dateFromString requires that 'dateString' be a string, found: \(value.type.alias) with value \(value)"
+                                    "$dateFromString requires that 'dateString' be a string, found: "
+                                        + "\(value.type.alias) with value \(brief: value)"
                                 )
                             }
                             guard let zone, !hasFormat || format != nil else { return .null }
@@ -116,7 +117,7 @@ extension ExpressionOperators {
         guard let text = value.asString?.string else {
             throw QueryError(
                 notText,
-                "\(name) requires that 'format' be a string, found: \(value.type.alias) with value \(value)")
+                "\(name) requires that 'format' be a string, found: \(value.type.alias) with value \(brief: value)")
         }
         try DateText.check(text, forReading: forReading)
         return text
@@ -131,7 +132,7 @@ extension ExpressionOperators {
                     throw QueryError(ErrorCode(40535), "unrecognized option to \(name): \"\(element.name)\"")
                 }
                 guard let date = document["date"] else {
-                    throw QueryError(ErrorCode(40539), "missing 'date' argument to \(name), provided: \(value)")
+                    throw QueryError(ErrorCode(40539), "missing 'date' argument to \(name), provided: \(brief: value)")
                 }
                 dateValue = date
                 zoneValue = document["timezone"]

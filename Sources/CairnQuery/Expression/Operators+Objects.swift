@@ -13,7 +13,8 @@ extension ExpressionOperators {
                 guard case .document(let document) = value else {
                     throw QueryError(
                         ErrorCode(40400),
-                        "$mergeObjects requires object inputs, but input \(value) is of type \(value.type.alias)")
+                        "$mergeObjects requires object inputs, but input \(brief: value) is of type \(value.type.alias)"
+                    )
                 }
                 // Every field of both may be looked at.
                 try WorkMeter.count(2 + (merged.byteCount + document.byteCount) >> 4)
@@ -67,7 +68,7 @@ extension ExpressionOperators {
                     guard pair.count == 2, pair.contains("k"), pair.contains("v") else {
                         throw QueryError(
                             ErrorCode(pair.count == 2 ? 40393 : 40392),
-                            "$arrayToObject requires an object with keys 'k' and 'v'. Found: \(pair)")
+                            "$arrayToObject requires an object with keys 'k' and 'v'. Found: \(brief: pair)")
                     }
                     (key, content) = (pair["k"], pair["v"])
                 default:
@@ -136,7 +137,7 @@ extension ExpressionOperators {
             }
             guard case .constant(let constant) = try parser.parse(field), let target = constant?.asString else {
                 throw QueryError(
-                    ErrorCode(4_161_106), "\(name) requires 'field' to evaluate to a constant, but got \(field)")
+                    ErrorCode(4_161_106), "\(name) requires 'field' to evaluate to a constant, but got \(brief: field)")
             }
             try checkName(target, name)
             let inputNode = try parser.parse(input)

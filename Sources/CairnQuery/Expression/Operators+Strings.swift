@@ -181,7 +181,7 @@ extension ExpressionOperators {
         guard let text = value.asString else {
             throw QueryError(
                 ErrorCode(50699),
-                "$trim requires its input to be a string, got \(value) (of type \(value.type.alias)) instead.")
+                "$trim requires its input to be a string, got \(brief: value) (of type \(value.type.alias)) instead.")
         }
         var unwanted: Set<Unicode.Scalar> = [
             "\0", " ", "\t", "\n", "\u{B}", "\u{C}", "\r", "\u{A0}", "\u{1680}", "\u{2000}", "\u{2001}", "\u{2002}",
@@ -191,7 +191,8 @@ extension ExpressionOperators {
             guard let characters = characters.asString else {
                 throw QueryError(
                     ErrorCode(50700),
-                    "$trim requires 'chars' to be a string, got \(characters) (of type \(characters.type.alias)) instead."
+                    "$trim requires 'chars' to be a string, got \(brief: characters) (of type "
+                        + "\(characters.type.alias)) instead."
                 )
             }
             unwanted = Set(characters.string.unicodeScalars)
@@ -209,7 +210,7 @@ extension ExpressionOperators {
             for (value, (name, code)) in zip(values, [("input", 51746), ("find", 51745), ("replacement", 51744)]) {
                 guard let value, !value.isNullish, value.asString == nil else { continue }
                 throw QueryError(
-                    ErrorCode(Int32(code)), "$replace requires that '\(name)' be a string, found: \(value)")
+                    ErrorCode(Int32(code)), "$replace requires that '\(name)' be a string, found: \(brief: value)")
             }
             let texts = values.compactMap { $0?.asString.map { Array($0.utf8) } }
             guard texts.count == 3 else { return .null }

@@ -71,13 +71,13 @@ extension ExpressionOperators {
             if let alias = target.asString { BSONType(alias: alias.string) } else {
                 target.intExactly.flatMap(BSONType.init(number:))
             }
-        guard let type else { throw QueryError(.badValue, "Unknown type name in $convert: \(target)") }
+        guard let type else { throw QueryError(.badValue, "Unknown type name in $convert: \(brief: target)") }
         return type
     }
 
     private static func subtype(_ value: Value) throws(QueryError) -> Binary.Subtype {
         guard let number = value.intExactly.flatMap(UInt8.init(exactly:)), number <= 9 || number >= 128 else {
-            throw QueryError(ErrorCode(4_341_107), "In $convert, 'subtype' is no BinData type: \(value)")
+            throw QueryError(ErrorCode(4_341_107), "In $convert, 'subtype' is no BinData type: \(brief: value)")
         }
         return Binary.Subtype(rawValue: number)
     }

@@ -18,6 +18,8 @@ struct VariableScope: Sendable {
 
     enum Binding {
         case constant(Value?)
+        /// What is known only when it is evaluated; see ``StoredFilter``.
+        case late(@Sendable () -> Value)
         case root
         case slot(Int)
     }
@@ -28,6 +30,10 @@ struct VariableScope: Sendable {
         switch name {
         case "ROOT", "CURRENT": return .root
         case "REMOVE": return .constant(nil)
+        case "NOW" where context.isOutsideCommand: return .late { .date(milliseconds: StoredFilter.nowMilliseconds) }
+        case "CLUSTER_TIME" where context.isOutsideCommand:
+            return .late { .timestamp(QueryContext(nowMilliseconds: StoredFilter.nowMilliseconds).timestamp) }
+        case "USER_ROLES" where context.isOutsideCommand: return .late { .array(BSONArray()) }
         case "NOW": return .constant(.date(milliseconds: context.nowMilliseconds))
         case "CLUSTER_TIME": return .constant(.timestamp(context.timestamp))
         case "USER_ROLES": return .constant(context.variables.last { $0.name == name }?.value ?? .array(BSONArray()))

@@ -10,18 +10,23 @@ extension Filter {
         guard node.isFitForPartialIndex else {
             throw QueryError(
                 .cannotCreateIndex,
-                "Expression not supported in partial index: \(source). Only $eq, $in, $gt, $gte, $lt, $lte, $exists: true, "
+                "Expression not supported in partial index: \(brief: source). Only $eq, $in, $gt, $gte, $lt, $lte, "
+                    + "$exists: true, "
                     + "$type, $and and $or are")
         }
     }
 
     /// Whether every document that matches this filter matches `other` for sure. False when that cannot be told.
-    public func implies(_ other: Filter) -> Bool { node.implies(other.node) }
+    public func implies(_ other: Filter) -> Bool {
+        var search = Implication()
+        return search.holds(node, other.node)
+    }
 
     /// Whether every document that matches has something at the path for sure.
     public func requires(_ path: String) -> Bool {
         guard let path = try? FieldPath(lenient: path) else { return false }
-        return node.implies(.path(path, .exists))
+        var search = Implication()
+        return search.holds(node, .path(path, .exists))
     }
 }
 
@@ -34,34 +39,54 @@ extension FilterNode {
         case .nor, .expression, .schema: false
         }
     }
+}
 
-    fileprivate func implies(_ other: FilterNode) -> Bool {
-        switch other {
+/// The search for a reason why one filter implies another. Nested `$and` and `$or` on both sides have exponentially
+/// many ways, so it gives up at some point: the query then does without the index.
+private struct Implication {
+    private var stepsLeft = 8_000_000
+
+    private mutating func take(_ steps: Int) -> Bool {
+        stepsLeft -= steps
+        if stepsLeft >= 0, (try? WorkMeter.pass(steps)) == nil { stepsLeft = -1 }
+        return stepsLeft >= 0
+    }
+
+    mutating func holds(_ given: FilterNode, _ wanted: FilterNode) -> Bool {
+        guard take(4) else { return false }
+        switch wanted {
         case .always(true): return true
-        case .and(let nodes): return nodes.allSatisfy { implies($0) }
+        case .and(let nodes): return nodes.allSatisfy { holds(given, $0) }
         default: break
         }
-        switch self {
+        switch given {
         case .always(false): return true
         // A disjunction implies what each of its branches does.
-        case .or(let nodes, _): if nodes.allSatisfy({ $0.implies(other) }) { return true }
-        case .and(let nodes): if nodes.contains(where: { $0.implies(other) }) { return true }
+        case .or(let nodes, _): if nodes.allSatisfy({ holds($0, wanted) }) { return true }
+        case .and(let nodes): if nodes.contains(where: { holds($0, wanted) }) { return true }
         case .path(let path, .allOnPath(let predicates)):
-            if predicates.contains(where: { FilterNode.path(path, $0).implies(other) }) { return true }
+            if predicates.contains(where: { holds(.path(path, $0), wanted) }) { return true }
         case .path(let path, let predicate):
-            if case .path(let otherPath, let wanted) = other, path == otherPath {
+            if case .path(let otherPath, let other) = wanted, path == otherPath {
                 // Below an array nothing need be there for null not to be there.
-                if case .exists = wanted, path.components.count == 1, predicate.excludesNull { return true }
-                return predicate.implies(wanted)
+                if case .exists = other, path.components.count == 1, predicate.excludesNull { return true }
+                return take(4 * predicate.listedCount) && predicate.implies(other)
             }
         default: break
         }
-        if case .or(let nodes, _) = other { return nodes.contains { implies($0) } }
+        if stepsLeft >= 0, case .or(let nodes, _) = wanted { return nodes.contains { holds(given, $0) } }
         return false
     }
 }
 
 extension Predicate {
+    fileprivate var listedCount: Int {
+        switch self {
+        case .in(let set), .collated(.in(let set), _, _): set.values.count
+        default: 0
+        }
+    }
+
     fileprivate var isFitForPartialIndex: Bool {
         switch self {
         case .equal, .compare, .exists, .type: true
@@ -104,7 +129,7 @@ extension Predicate {
             return accepts { $0 == wanted && !$0.isNullish && !wanted.isNullish }
         case .in(let set):
             guard set.patterns.isEmpty else { return false }
-            return accepts { value in set.values.contains { Predicate.equal(value).implies(.equal($0)) } }
+            return accepts { (try? set.contains($0)) ?? false }
         case .compare(let comparison, let bound):
             guard let wanted = Interval(comparison, bound) else { return false }
             switch self {

@@ -183,7 +183,7 @@ struct FilterParser {
             return .type(set)
         case "$size":
             guard value.isNumber, let count = value.intExactly else {
-                throw QueryError(.failedToParse, "Failed to parse $size. Expected an integer: $size: \(value)")
+                throw QueryError(.failedToParse, "Failed to parse $size. Expected an integer: $size: \(brief: value)")
             }
             guard count >= 0 else {
                 throw QueryError(
@@ -336,7 +336,7 @@ struct FilterParser {
             guard let mask = value.int64Exactly, mask >= 0 else {
                 throw QueryError(
                     value.isNumber ? .failedToParse : .badValue,
-                    "\(name) takes an Array, a number, or a BinData but received: \(name): \(value)")
+                    "\(name) takes an Array, a number, or a BinData but received: \(name): \(brief: value)")
             }
             return .bits(BitTest(kind: kind, positions: (0..<63).filter { mask >> Int64($0) & 1 == 1 }))
         }

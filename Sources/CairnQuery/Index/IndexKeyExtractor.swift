@@ -12,7 +12,8 @@ public struct IndexKeyExtractor: Sendable {
     /// Skip documents that have none of the fields.
     public let isSparse: Bool
     /// Skip documents that do not match.
-    public let partialFilter: Filter?
+    package var condition: StoredFilter?
+    public var partialFilter: Filter? { try? condition?.filter() }
     let paths: [FieldPath]
     /// Per value of a key: whether it descends, and so how it is encoded.
     public let isDescending: [Bool]
@@ -43,7 +44,7 @@ public struct IndexKeyExtractor: Sendable {
         }
         self.pattern = pattern
         self.isSparse = isSparse
-        self.partialFilter = partialFilter
+        condition = partialFilter.map(StoredFilter.init(parsed:))
         self.collation = collation
         if let wildcard = try WildcardPaths(pattern: pattern, projection: wildcardProjection) {
             self.wildcard = wildcard
@@ -79,15 +80,15 @@ public struct IndexKeyExtractor: Sendable {
             }
             paths.append(path)
             directions.append(direction)
-        }
-        guard paths.count <= Self.fieldsMax else {
-            throw QueryError(ErrorCode(13103), "too many compound keys")
+            guard paths.count <= Self.fieldsMax else { throw QueryError(ErrorCode(13103), "too many compound keys") }
         }
         let hashed = directions.indices.filter { directions[$0] == .hashed }
         guard hashed.count <= 1 else {
             throw QueryError(
                 ErrorCode(31303),
-                "A maximum of one index field is allowed to be hashed but found \(hashed.count) for 'key' \(pattern)")
+                "A maximum of one index field is allowed to be hashed but found \(hashed.count) for 'key' "
+                    + "\(brief: pattern)"
+            )
         }
         hashedField = hashed.first
         self.paths = paths
@@ -121,7 +122,6 @@ public struct IndexKeyExtractor: Sendable {
     init(paths: [FieldPath]) {
         pattern = Document()
         isSparse = false
-        partialFilter = nil
         collation = nil
         self.paths = paths
         hashedField = nil
@@ -188,7 +188,7 @@ public struct IndexKeyExtractor: Sendable {
     ///
     /// Only the first names are compared: further down, positions in arrays make one place have several paths.
     public func mayChange(with touched: [String]) -> Bool {
-        if partialFilter != nil { return true }
+        if condition != nil { return true }
         if let wildcard { return wildcard.mayChange(with: touched) }
         return paths.contains { touched.contains(where: $0.sharesHead) }
     }
@@ -233,7 +233,7 @@ public struct IndexKeyExtractor: Sendable {
     }
 
     public func extract(from document: Document) throws(QueryError) -> Extraction {
-        if let partialFilter, try !partialFilter.matches(document) { return .none }
+        if let condition, try !condition.filter().matches(document) { return .none }
         if let wildcard {
             let (keys, isMultikey) = wildcard.keys(of: document)
             return .spread(keys, isMultikey: isMultikey)

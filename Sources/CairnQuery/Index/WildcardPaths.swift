@@ -12,7 +12,7 @@ public struct WildcardPaths: Sendable {
     /// The whole document is below it when nil.
     let subtree: FieldPath?
     /// The paths of the projection.
-    private let listed: [FieldPath]
+    private let listed: PathTree
     /// Whether the listed paths are those that are in, or those that are out.
     private let isInclusion: Bool
     private let includesID: Bool
@@ -55,7 +55,7 @@ public struct WildcardPaths: Sendable {
             }
         }
         guard let projection else {
-            listed = []
+            listed = PathTree([])
             isInclusion = false
             includesID = subtree != nil
             return
@@ -70,7 +70,7 @@ public struct WildcardPaths: Sendable {
         (listed, isInclusion, includesID) = try Self.parse(projection)
     }
 
-    private static func parse(_ projection: Document) throws(QueryError) -> ([FieldPath], Bool, Bool) {
+    private static func parse(_ projection: Document) throws(QueryError) -> (PathTree, Bool, Bool) {
         var included: [FieldPath] = []
         var excluded: [FieldPath] = []
         var includesID: Bool?
@@ -105,7 +105,7 @@ public struct WildcardPaths: Sendable {
         }
         // `{_id: 1}` alone is an inclusion of `_id` and nothing else.
         let isInclusion = !included.isEmpty || (excluded.isEmpty && includesID == true)
-        return (isInclusion ? included : excluded, isInclusion, includesID ?? false)
+        return (PathTree(isInclusion ? included : excluded), isInclusion, includesID ?? false)
     }
 
     // MARK: - Which paths
@@ -116,8 +116,8 @@ public struct WildcardPaths: Sendable {
         if path.components.contains(where: { $0.index != nil }) { return false }
         if let subtree { return Self.begins(path, with: subtree) }
         if path.head == "_id" { return includesID }
-        if isInclusion { return listed.contains { Self.begins(path, with: $0) } }
-        return !listed.contains { Self.begins(path, with: $0) || (below && Self.begins($0, with: path)) }
+        let verdict = listed.verdict(path.components.map(\.name))
+        return isInclusion ? verdict == .all : verdict == .none || verdict == .some && !below
     }
 
     func mayChange(with touched: [String]) -> Bool {
@@ -155,16 +155,40 @@ public struct WildcardPaths: Sendable {
         }
         if let subtree { return compare(subtree, whenIn: .all) }
         if names[0] == "_id" { return includesID ? .all : .none }
-        var isPartly = false
-        for path in listed {
-            switch compare(path, whenIn: .all) {
-            case .all: return isInclusion ? .all : .none
-            case .some: isPartly = true
-            case .none: break
+        switch listed.verdict(names) {
+        case .all: return isInclusion ? .all : .none
+        case .some: return .some
+        case .none: return isInclusion ? .none : .all
+        }
+    }
+
+    /// Paths by their names, so that a field is not compared with each of them.
+    private struct PathTree {
+        private var isListed = false
+        private var children: [BSONString: PathTree] = [:]
+
+        init(_ paths: [FieldPath]) {
+            for path in paths { insert(path.components[...]) }
+        }
+
+        private mutating func insert(_ rest: ArraySlice<FieldPath.Component>) {
+            if let first = rest.first {
+                children[first.name, default: PathTree([])].insert(rest.dropFirst())
+            } else {
+                isListed = true
             }
         }
-        if isPartly { return .some }
-        return isInclusion ? .none : .all
+
+        /// What is listed of the values at and below the path of these names.
+        func verdict(_ names: [BSONString]) -> Verdict {
+            var tree = self
+            for name in names {
+                guard let child = tree.children[name] else { return .none }
+                if child.isListed { return .all }
+                tree = child
+            }
+            return .some
+        }
     }
 
     private struct Walk {

@@ -267,7 +267,8 @@ struct ProjectionParser {
             guard operands.count == 2, let skip = operands[0].numericDouble, let limit = operands[1].numericDouble
             else {
                 throw QueryError(
-                    ErrorCode(28667), "Invalid $slice syntax. The given syntax \(value) did not match the find() syntax"
+                    ErrorCode(28667),
+                    "Invalid $slice syntax. The given syntax \(brief: value) did not match the find() syntax"
                 )
             }
             guard limit > 0 else {
@@ -278,7 +279,8 @@ struct ProjectionParser {
         }
         guard let count = value.numericDouble else {
             throw QueryError(
-                ErrorCode(28667), "Invalid $slice syntax. The given syntax \(value) did not match the find() syntax")
+                ErrorCode(28667),
+                "Invalid $slice syntax. The given syntax \(brief: value) did not match the find() syntax")
         }
         return .slice(skip: Self.clamped(count), limit: nil)
     }

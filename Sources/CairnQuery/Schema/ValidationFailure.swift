@@ -4,18 +4,33 @@ import CairnBSON
 extension Filter {
     /// The `details` of a failed validation.
     public func failureDetails(for document: Document) -> Document {
-        let reasons = FailureReasons(document: document)
+        failureDetails(for: document, context: QueryContext())
+    }
+
+    /// They are incomplete if the run at hand has ended meanwhile.
+    func failureDetails(for document: Document, context: QueryContext) -> Document {
+        let reasons = FailureReasons(document: document, context: context)
         return reasons.details(ofAll: reasons.clauses(of: source)) ?? ["operatorName": "$and"]
     }
 }
 
 /// Tells for each condition of a validator whether a document satisfies it, and why not.
 private struct FailureReasons {
+    /// Bytes of one list of conditions at which it ends. Each of them may quote the same large value.
+    private static let bytesMax = 4 << 20
+
     let document: Document
+    let context: QueryContext
+
+    private func mayParse(_ filter: Document) -> Bool {
+        // Each condition is copied, parsed and described by itself.
+        (try? WorkMeter.pass(parsing: 4 * filter.byteCount)) != nil
+    }
 
     /// The conditions of a filter, each as a filter of its own.
     func clauses(of filter: Document) -> [Document] {
-        filter.flatMap { element -> [Document] in
+        guard mayParse(filter) else { return [] }
+        return filter.flatMap { element -> [Document] in
             guard element.name.utf8.first != 0x24, let operators = element.value.asDocument,
                 FilterParser.hasOperators(operators), !operators.contains("$regex")
             else { return [Document([(element.name.string, element.value)])] }
@@ -26,7 +41,7 @@ private struct FailureReasons {
     }
 
     private func isSatisfied(_ clause: Document) -> Bool {
-        guard let filter = try? Filter(parsing: clause) else { return false }
+        guard mayParse(clause), let filter = try? Filter(parsing: clause, context: context) else { return false }
         return (try? filter.matches(document)) ?? false
     }
 
@@ -38,8 +53,12 @@ private struct FailureReasons {
 
     private func unsatisfied(_ clauses: [Document]) -> Value {
         var entries: [Value] = []
+        var byteCount = 0
         for (index, clause) in clauses.enumerated() where !isSatisfied(clause) {
+            guard byteCount < Self.bytesMax, WorkMeter.current?.isSpent != true else { break }
             let details = details(ofAll: self.clauses(of: clause)) ?? Document()
+            byteCount += details.byteCount
+            try? WorkMeter.pass(details.byteCount >> 6)
             entries.append(["index": .int32(Int32(index)), "details": .document(details)])
         }
         return .array(BSONArray(entries))
@@ -119,8 +138,8 @@ extension SchemaNode.Rule {
         switch check {
         case .properties(let properties):
             var broken: [Value] = []
-            for (name, schema) in properties {
-                guard let inner = value.asDocument?[name], !schema.isValid(inner) else { continue }
+            for (name, schema) in properties where WorkMeter.current?.isSpent != true {
+                guard let inner = try? value.asDocument?.metered(name), !schema.isValid(inner) else { continue }
                 var entry = DocumentBuilder()
                 entry.append("propertyName", .string(name))
                 if let summary = schema.summary { entry.append("description", summary) }
@@ -131,7 +150,9 @@ extension SchemaNode.Rule {
             return builder.finish()
         case .required(let names):
             builder.append("specifiedAs", Document([(keyword, operand)]))
-            let missing = names.filter { value.asDocument?.element(named: $0) == nil }
+            guard let fields = value.asDocument, (try? WorkMeter.pass(over: value)) != nil else { return Document() }
+            let present = Set(fields.names)
+            let missing = names.filter { !present.contains($0) }
             builder.append("missingProperties", BSONArray(missing.map(Value.string)))
             return builder.finish()
         case .additionalProperties:

@@ -189,7 +189,9 @@ public struct Update: Sendable {
         guard new == id else {
             throw QueryError(
                 .immutableField,
-                "After applying the update, the (immutable) field '_id' was found to have been altered to _id: \(new)")
+                "After applying the update, the (immutable) field '_id' was found to have been altered to _id: "
+                    + "\(brief: new)"
+            )
         }
         if replacement.first?.name == "_id" && new.isIdentical(to: id) { return replacement }
         return replacement.removing("_id").prepending("_id", id)

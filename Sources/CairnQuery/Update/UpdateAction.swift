@@ -48,7 +48,8 @@ enum UpdateAction: Sendable {
             guard let sum = Numbers.sum(value, amount) else {
                 throw QueryError(
                     .badValue,
-                    "Failed to apply $inc operations to current value (\(value)) for document {_id: \(Self.id(situation))}"
+                    "Failed to apply $inc operations to current value (\(brief: value)) for document {_id: "
+                        + "\(brief: Self.id(situation))}"
                 )
             }
             return sum
@@ -58,7 +59,8 @@ enum UpdateAction: Sendable {
             guard let product = Numbers.product(current, factor) else {
                 throw QueryError(
                     .badValue,
-                    "Failed to apply $mul operations to current value (\(current)) for document {_id: \(Self.id(situation))}"
+                    "Failed to apply $mul operations to current value (\(brief: current)) for document {_id: "
+                        + "\(brief: Self.id(situation))}"
                 )
             }
             return product
@@ -74,7 +76,7 @@ enum UpdateAction: Sendable {
                 throw QueryError(
                     .badValue,
                     "The field '\(path)' must be an array but is of type \(value.type.alias) in document "
-                        + "{_id: \(Self.id(situation))}")
+                        + "{_id: \(brief: Self.id(situation))}")
             }
             return .array(try specification.apply(to: array))
         case .addToSet(let additions, let collation): return try addToSet(additions, value, path, collation)
@@ -96,13 +98,16 @@ enum UpdateAction: Sendable {
             if try Self.isInArray(source, in: situation.original) {
                 throw QueryError(
                     .badValue,
-                    "The source field cannot be an array element, '\(source)' in doc with _id: \(Self.id(situation))")
+                    "The source field cannot be an array element, '\(source)' in doc with _id: "
+                        + "\(brief: Self.id(situation))"
+                )
             }
             guard let moved = try Self.plainValue(source, in: situation.original) else { return value }
             if let target = try? FieldPath(path), try Self.isInArray(target, in: situation.original) {
                 throw QueryError(
                     .badValue,
-                    "The destination field cannot be an array element, '\(path)' in doc with _id: \(Self.id(situation))"
+                    "The destination field cannot be an array element, '\(path)' in doc with _id: "
+                        + "\(brief: Self.id(situation))"
                 )
             }
             return moved
@@ -127,7 +132,8 @@ enum UpdateAction: Sendable {
         guard !value.isNumber else { return }
         throw QueryError(
             .typeMismatch,
-            "Cannot apply \(name) to a value of non-numeric type. {_id: \(id(situation))} has the field '\(path)' of "
+            "Cannot apply \(name) to a value of non-numeric type. {_id: \(brief: id(situation))} has the field "
+                + "'\(path)' of "
                 + "non-numeric type \(value.type.alias)")
     }
 
@@ -204,7 +210,8 @@ enum UpdateAction: Sendable {
             guard let a = Numbers.kind(current), a == .int32 || a == .int64, let b = Numbers.kind(operand) else {
                 throw QueryError(
                     .badValue,
-                    "Cannot apply $bit to a value of non-integral type.{_id: \(Self.id(situation))} has the field "
+                    "Cannot apply $bit to a value of non-integral type.{_id: \(brief: Self.id(situation))} has the "
+                        + "field "
                         + "\(path) of non-integer type \(current.type.alias)")
             }
             let (x, y) = (Numbers.integer(current), Numbers.integer(operand))

@@ -32,14 +32,15 @@ struct UpdateParser {
                 throw QueryError(
                     .failedToParse,
                     "Modifiers operate on fields but we found type \(element.value.type.alias) instead. For example: "
-                        + "{$mod: {<field>: ...}} not {\(name): \(element.value)}")
+                        + "{$mod: {<field>: ...}} not {\(name): \(brief: element.value)}")
             }
             for field in fields { try operation(name, field.name.string, field.value) }
         }
         tree.finish()
         if let unused = arrayFilters.keys.sorted().first(where: { !usedFilters.contains($0) }) {
             throw QueryError(
-                .failedToParse, "The array filter for identifier '\(unused)' was not used in the update \(document)")
+                .failedToParse,
+                "The array filter for identifier '\(unused)' was not used in the update \(brief: document)")
         }
     }
 
@@ -57,7 +58,7 @@ struct UpdateParser {
         case "$inc", "$mul":
             guard value.isNumber else {
                 let verb = name == "$inc" ? "increment" : "multiply"
-                throw QueryError(.typeMismatch, "Cannot \(verb) with non-numeric argument: {\(path): \(value)}")
+                throw QueryError(.typeMismatch, "Cannot \(verb) with non-numeric argument: {\(path): \(brief: value)}")
             }
             try insert(name == "$inc" ? .increment(value) : .multiply(value), at: path)
         case "$min": try insert(.minimum(value, scope.context.collation), at: path, with: value)
@@ -68,7 +69,7 @@ struct UpdateParser {
         case "$addToSet": try insert(.addToSet(try additions(value), scope.context.collation), at: path, with: value)
         case "$pop":
             guard let end = value.int64Exactly, end == 1 || end == -1 else {
-                throw QueryError(.failedToParse, "$pop expects 1 or -1, found: \(value)")
+                throw QueryError(.failedToParse, "$pop expects 1 or -1, found: \(brief: value)")
             }
             try insert(.pop(first: end == -1), at: path)
         case "$pull": try insert(.pull(try pullCondition(value)), at: path)
@@ -183,7 +184,7 @@ struct UpdateParser {
 
     private mutating func rename(_ path: String, _ value: Value) throws(QueryError) {
         guard let target = value.asString?.string else {
-            throw QueryError(.badValue, "The 'to' field for $rename must be a string: \(path): \(value)")
+            throw QueryError(.badValue, "The 'to' field for $rename must be a string: \(path): \(brief: value)")
         }
         guard target != path else {
             throw QueryError(.badValue, "The source and target field for $rename must differ: \(path): \"\(target)\"")
@@ -260,7 +261,7 @@ struct UpdateParser {
     private func additions(_ value: Value) throws(QueryError) -> [Value] {
         guard case .document(let document) = value, document.first?.name == "$each" else { return [value] }
         guard document.count == 1 else {
-            throw QueryError(.badValue, "Found unexpected fields after $each in $addToSet: \(document)")
+            throw QueryError(.badValue, "Found unexpected fields after $each in $addToSet: \(brief: document)")
         }
         guard case .array(let array)? = document["$each"] else {
             throw QueryError(
@@ -309,7 +310,8 @@ struct UpdateParser {
             default:
                 throw QueryError(
                     .badValue,
-                    "The $bit modifier field must be an Integer(32/64 bit); a '\(element.value.type.alias)' is not supported here: {\(element.name): \(element.value)}"
+                    "The $bit modifier field must be an Integer(32/64 bit); a '\(element.value.type.alias)' is not "
+                        + "supported here: {\(element.name): \(brief: element.value)}"
                 )
             }
             switch element.name.string {
@@ -319,7 +321,8 @@ struct UpdateParser {
             default:
                 throw QueryError(
                     .badValue,
-                    "The $bit modifier only supports 'and', 'or', and 'xor', not '\(element.name)' which is an unknown operator: {\(element.name): \(element.value)}"
+                    "The $bit modifier only supports 'and', 'or', and 'xor', not '\(element.name)' which is an "
+                        + "unknown operator: {\(element.name): \(brief: element.value)}"
                 )
             }
         }

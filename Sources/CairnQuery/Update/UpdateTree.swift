@@ -168,7 +168,7 @@ struct UpdateTree: Sendable {
             guard let name = try fieldName(of: children[index].step, situation) else {
                 throw QueryError(
                     .badValue,
-                    "Cannot apply array updates to non-array element \(path): \(document)")
+                    "Cannot apply array updates to non-array element \(path): \(brief: document)")
             }
             if let value = try Self.apply(children[index].node, to: nil, self.name(index), situation) {
                 builder.append(name, value)
@@ -248,7 +248,8 @@ struct UpdateTree: Sendable {
             for index in children.indices {
                 switch children[index].step {
                 case .each, .filtered:
-                    throw QueryError(.badValue, "Cannot apply array updates to non-array element \(path): \(scalar)")
+                    throw QueryError(
+                        .badValue, "Cannot apply array updates to non-array element \(path): \(brief: scalar)")
                 default: break
                 }
                 if try Self.apply(children[index].node, to: nil, name(index), situation) != nil {
@@ -263,14 +264,14 @@ struct UpdateTree: Sendable {
     private func notViable(_ step: Step, _ value: Value) -> QueryError {
         let last = path.split(separator: ".").last.map(String.init) ?? path
         return QueryError(
-            .pathNotViable, "Cannot create field '\(step.text)' in element {\(last): \(value)}")
+            .pathNotViable, "Cannot create field '\(step.text)' in element {\(last): \(brief: value)}")
     }
 
     private func notTraversable(_ child: Int, _ value: Value) -> QueryError {
         let last = path.split(separator: ".").last.map(String.init) ?? path
         return QueryError(
             .pathNotViable,
-            "Cannot use the part (\(last)) of (\(name(child))) to traverse the element ({\(last): \(value)})")
+            "Cannot use the part (\(last)) of (\(name(child))) to traverse the element ({\(last): \(brief: value)})")
     }
 
     private func apply(to array: BSONArray, _ situation: Situation) throws(QueryError) -> BSONArray {

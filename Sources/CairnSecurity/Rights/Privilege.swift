@@ -79,7 +79,7 @@ package struct Privilege: Hashable, Sendable {
             var actions: Actions = []
             for name in names {
                 guard let action = name.stringValue.flatMap(Action.init(name:)) else {
-                    throw QueryError(.badValue, "Unrecognized action privilege string: \(name)")
+                    throw QueryError(.badValue, "Unrecognized action privilege string: \(brief: name)")
                 }
                 actions.insert(action)
             }

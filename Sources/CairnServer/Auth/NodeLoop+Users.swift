@@ -94,7 +94,7 @@ extension NodeLoop {
     ///
     /// - Returns: the directory before the change.
     func changeUsers(_ make: (Directory) throws(QueryError) -> DirectoryChange) async throws(QueryError) -> Directory {
-        guard let router else { throw QueryError(.shutdownInProgress, "the node is starting") }
+        let router = try startedRouter
         let deadline = clock.nanoseconds + router.options.commandNanoseconds
         while clock.nanoseconds < deadline, !Task.isCancelled {
             if let failure = await readUsers(isUrgent: false) {

@@ -90,7 +90,11 @@ enum UserCommands {
             let query = try DirectoryQuery(kind, invocation.body, in: BSONString(invocation.database))
             if let failure = await node.readUsers(isUrgent: false) { throw failure }
             let directory = node.shared.users.directory
-            return try await LargeMessages.apart { Result { try query.reply(from: directory) } }.get()
+            guard invocation.body["filter"] != nil else {
+                return try await LargeMessages.apart { Result { try query.reply(from: directory) } }.get()
+            }
+            // It may take as long as any query, and large messages must not wait for it.
+            return try await node.startedRouter.apart { () throws(QueryError) in try query.reply(from: directory) }
         }
     }
 }

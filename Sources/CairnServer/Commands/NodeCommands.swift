@@ -95,8 +95,7 @@ enum NodeCommands {
                     [CommandField("cairnNodeGroups"), CommandField("node", .number)],
                     help: "the groups of which {node} holds a replica", effect: .reads, access: .cluster([.listShards]))
             ) { invocation, node in
-                guard let router = node.router else { throw QueryError(.shutdownInProgress, "the node is starting") }
-                let groups = try await router.groups(
+                let groups = try await node.startedRouter.groups(
                     on: try number("node", invocation), deadline: node.clock.nanoseconds + 10_000_000_000)
                 return ["groups": .array(BSONArray(groups.map { .int64(Int64($0.rawValue)) })), "ok": .double(1)]
             },

@@ -25,12 +25,12 @@ enum ProfileCommand {
                     help: "sets or reads what this node writes down of a database's operations", effect: .administers,
                     access: access, traits: [.unprofiled])
             ) {
-                try profile($0, $1)
+                try await profile($0, $1)
             }
         ]
     }
 
-    private static func profile(_ invocation: Invocation, _ node: isolated NodeLoop) throws -> Document {
+    private static func profile(_ invocation: Invocation, _ node: isolated NodeLoop) async throws -> Document {
         guard let level = invocation.argument?.int64Exactly, (-1...2).contains(level) else {
             throw QueryError(.badValue, "profile takes a level of 0, 1 or 2, or -1 to read what is set")
         }
@@ -51,7 +51,11 @@ enum ProfileCommand {
         switch invocation.body["filter"] {
         case nil, .null?, .undefined?: break
         case .string(let text)? where text == "unset": change.filter = .unset
-        case .document(let filter)?: change.filter = .set(try Filter(parsing: filter))
+        case .document(let source)?:
+            let filter = StoredFilter(source)
+            if source.byteCount > StoredFilter.shortBytesMax { try await node.startedRouter.apart { filter.prepare() } }
+            if let mistake = filter.knownMistake { throw mistake }
+            change.filter = .set(filter)
         default: throw QueryError(.badValue, "Expected an object, or the string 'unset'.")
         }
         return try node.shared.profiler.apply(change, to: invocation.database)

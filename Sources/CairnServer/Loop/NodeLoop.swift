@@ -280,3 +280,13 @@ actor NodeLoop {
 func fatalExit() -> Never {
     exit(70)
 }
+
+extension NodeLoop {
+    /// The router, for a command that cannot do without it.
+    var startedRouter: Router {
+        get throws(QueryError) {
+            guard let router else { throw QueryError(.shutdownInProgress, "the node is starting") }
+            return router
+        }
+    }
+}

@@ -13,6 +13,8 @@ final class Profiler: Sendable {
     /// Bytes of one database's profile, as MongoDB's capped collection has them.
     static let profileBytesMax = 1 << 20
     static let databasesMax = 64
+    /// Steps that a filter may take for one operation, on that one's loop. Beyond them it does not match.
+    private static let filterStepsMax = 100_000
 
     struct Settings: Sendable, Hashable {
         /// Operations that take longer are slow.
@@ -30,7 +32,7 @@ final class Profiler: Sendable {
 
     fileprivate struct Profile {
         var level = 0
-        var filter: Filter?
+        var filter: StoredFilter?
         var records: Deque<Document> = []
         var bytes = 0
     }
@@ -66,11 +68,14 @@ final class Profiler: Sendable {
     ///
     /// - Returns: whether it is to be logged.
     func add(_ record: Document, of database: String, _ interest: Interest) -> Bool {
-        state.withLock { state in
-            if let filter = state.profiles[database]?.filter, (try? filter.matches(record)) != true { return false }
-            if interest.isRecorded { state.profiles[database]?.add(record) }
-            return interest.isLogged
+        if let filter = state.withLock({ $0.profiles[database]?.filter }) {
+            let now: Int64 = if case .date(let milliseconds)? = record["ts"] { milliseconds } else { 0 }
+            let meter = WorkMeter(steps: Self.filterStepsMax)
+            let matches = meter.run { try? filter.matches(record, nowMilliseconds: now) }
+            guard matches == true, !meter.isSpent else { return false }
         }
+        if interest.isRecorded { state.withLock { $0.profiles[database]?.add(record) } }
+        return interest.isLogged
     }
 
     /// The entries of a database's profile, oldest first.
@@ -99,7 +104,7 @@ final class Profiler: Sendable {
         var slowMilliseconds: Int64?
         var sampleRate: Double?
         var filter: FilterChange?
-        enum FilterChange: Sendable { case set(Filter), unset }
+        enum FilterChange: Sendable { case set(StoredFilter), unset }
     }
 
     /// What was, in the shape of `profile`'s answer.

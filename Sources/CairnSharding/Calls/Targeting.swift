@@ -72,9 +72,7 @@ enum Targeting {
     /// The filter as far as it can be understood without the variables of its command. One that names them, or has a
     /// mistake, goes to all groups, which know them and say what is wrong.
     private static func parsed(_ filter: Document, _ collation: Collation?) -> Filter? {
-        var context = QueryContext()
-        context.collation = collation
-        return try? Filter(parsing: filter, context: context)
+        try? Filter(parsing: filter, context: .outsideCommand(collation))
     }
 
     /// A cheap look that rules out most filters that are not about `_id`.

@@ -48,7 +48,11 @@ extension Router {
                     .commandNotSupported, "the option '\(name)' of collMod is not supported by this version of Cairn")
             }
         }
-        if let validator = try command.body.nested("validator") { _ = try Filter(parsing: validator) }
+        if let validator = try command.body.nested("validator") {
+            try await hereOrApart(reading: validator.byteCount, command.context) { () throws(QueryError) in
+                _ = try Filter(parsing: validator, context: .outsideCommand(nil))
+            }
+        }
         var reply = Document()
         _ = try await changeCollection(namespace, for: command.context) { (current) throws(QueryError) in
             var new = current
@@ -172,12 +176,14 @@ private struct IndexChange {
         guard let position = found.first else {
             throw QueryError(
                 .indexNotFound,
-                "cannot find index \(name ?? "\(keyPattern ?? Document())") for ns \(descriptor.namespace)")
+                "cannot find index \(name ?? "\(brief: keyPattern ?? Document())") for ns \(descriptor.namespace)")
         }
         guard found.count == 1 else {
             throw QueryError(
                 .ambiguousIndexKeyPattern,
-                "index keyPattern \(keyPattern ?? Document()) matches \(found.count) indexes, must use index name")
+                "index keyPattern \(brief: keyPattern ?? Document()) matches \(found.count) indexes, must use index "
+                    + "name"
+            )
         }
         var reply = Document()
         let index = descriptor.indexes[position]

@@ -63,11 +63,10 @@ struct CollectionOptions {
         }
         document = options.finish()
         if let validator = try document.nested("validator") {
-            var context = QueryContext()
-            context.collation = try document.nested("collation").flatMap { (given) throws(QueryError) in
+            let collation = try document.nested("collation").flatMap { (given) throws(QueryError) in
                 try Collation.parse(given)
             }
-            _ = try Filter(parsing: validator, context: context)
+            _ = try Filter(parsing: validator, context: .outsideCommand(collation))
         }
         switch try document.string("placement") {
         // Only one group can keep `_id`s unique under a collation.

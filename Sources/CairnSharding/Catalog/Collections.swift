@@ -19,7 +19,9 @@ extension Router {
             throw QueryError(.invalidNamespace, "Invalid system namespace: \(namespace)")
         }
         if command.body["viewOn"] != nil { return try await createView(namespace, command) }
-        let options = try CollectionOptions(creating: command.body)
+        let options = try await hereOrApart(reading: command.body.byteCount, command.context) { () throws(QueryError) in
+            try CollectionOptions(creating: command.body)
+        }
         while true {
             if let existing = try await catalogued(namespace, fresh: true, command.context) {
                 // The same again is no error, as in MongoDB 7, except in a transaction.

@@ -17,13 +17,14 @@ extension Router {
                     : QueryError(.unknownField, "BSON field 'create.\(name)' is an unknown field.")
             }
         }
-        let definition = try ViewDefinition(
-            source: try viewSource(command.body, "create.viewOn")!,
-            pipeline: try command.body.list("pipeline")?.documents(of: "pipeline") ?? [],
-            collation: try command.body.nested("collation").flatMap { (given) throws(QueryError) in
-                try Collation.parse(given)
-            })
-        let context = command.context
+        let (source, context) = (try viewSource(command.body, "create.viewOn")!, command.context)
+        let definition = try await hereOrApart(reading: command.body.byteCount, context) { () throws(QueryError) in
+            try ViewDefinition(
+                source: source, pipeline: try command.body.list("pipeline")?.documents(of: "pipeline") ?? [],
+                collation: try command.body.nested("collation").flatMap { (given) throws(QueryError) in
+                    try Collation.parse(given)
+                })
+        }
         return try await repeatingWhileStale(context) { (_) async throws(QueryError) in
             if let existing = try await catalogued(namespace, fresh: true, context) {
                 guard existing.options == definition.options else {
@@ -59,8 +60,10 @@ extension Router {
             guard let former = try ViewDefinition(current) else {
                 throw QueryError(.invalidOptions, "option only supported on a view: viewOn")
             }
-            let definition = try ViewDefinition(
-                source: source ?? former.source, pipeline: pipeline ?? former.pipeline, collation: former.collation)
+            let definition = try await hereOrApart(context) { () throws(QueryError) in
+                try ViewDefinition(
+                    source: source ?? former.source, pipeline: pipeline ?? former.pipeline, collation: former.collation)
+            }
             guard definition.options != current.options else { return Router.done }
             try await check(definition, as: namespace, context)
             var changed = current
@@ -94,9 +97,18 @@ extension Router {
         _ definition: ViewDefinition, as namespace: Namespace, _ context: CommandContext
     ) async throws(QueryError) {
         _ = try Namespace(database: namespace.database, collection: definition.source)
+        let entries = try await catalogEntries(database: namespace.database, context)
+        try await hereOrApart(context) { () throws(QueryError) in
+            try Router.check(definition, as: namespace, beside: entries)
+        }
+    }
+
+    private static func check(
+        _ definition: ViewDefinition, as namespace: Namespace, beside entries: [CatalogEntry]
+    ) throws(QueryError) {
         var references: [String: Set<String>] = [:]
-        for entry in try await catalogEntries(database: namespace.database, context)
-        where entry.state == .ready {
+        for entry in entries where entry.state == .ready {
+            try WorkMeter.count(32)
             guard let view = try ViewDefinition(entry.descriptor) else { continue }
             references[entry.descriptor.name] = try view.references()
             if entry.descriptor.name == definition.source, view.collation != definition.collation {

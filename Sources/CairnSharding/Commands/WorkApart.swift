@@ -86,6 +86,13 @@ extension Router {
         try await matching(filter, among: documents, ownStep)
     }
 
+    /// ``apart(_:_:)`` for a command of the node itself.
+    package func apart<Value: Sendable>(
+        _ work: @escaping @Sendable () throws(QueryError) -> Value
+    ) async throws(QueryError) -> Value {
+        try await apart(ownStep, work)
+    }
+
     private static func outcome<Value>(
         of work: () throws(QueryError) -> Value, _ meter: WorkMeter
     ) -> Result<Value, QueryError> {
@@ -145,4 +152,8 @@ extension Router {
         begin = clock.nanoseconds
         if Task.isCancelled { throw Router.interrupted }
     }
+}
+
+extension [Document] {
+    var byteCount: Int { reduce(0) { $0 + $1.byteCount } }
 }

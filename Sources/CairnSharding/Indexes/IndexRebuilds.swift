@@ -15,7 +15,9 @@ extension Router {
             guard let collation = try Collation.parse(given), collation.former == nil else { continue }
             throw QueryError(
                 .conflictingOperationInProgress,
-                "the collation \(given) can be stored once all nodes run the same build: finish the upgrade first")
+                "the collation \(brief: given) can be stored once all nodes run the same build: finish the upgrade "
+                    + "first"
+            )
         }
         return nil
     }

@@ -19,7 +19,7 @@ struct IndexSpecification {
         let normalized = try Self.normalized(key)
         let isID = normalized == ["_id": 1]
         guard normalized != ["_id": -1] else {
-            throw QueryError(.badValue, "The field 'key' for an _id index must be {_id: 1}, but got \(key)")
+            throw QueryError(.badValue, "The field 'key' for an _id index must be {_id: 1}, but got \(brief: key)")
         }
         guard isID || name != "_id_" else {
             throw QueryError(.badValue, "The index name '_id_' is reserved for the _id index")
@@ -35,7 +35,7 @@ struct IndexSpecification {
                 guard let version = element.value.intExactly, (1...2).contains(version) else {
                     throw QueryError(
                         .cannotCreateIndex,
-                        "Invalid index specification: cannot create an index with v=\(element.value)")
+                        "Invalid index specification: cannot create an index with v=\(brief: element.value)")
                 }
             case "unique": descriptor.isUnique = try Self.flag(element)
             case "sparse": descriptor.isSparse = try Self.flag(element)
@@ -74,7 +74,9 @@ struct IndexSpecification {
             case let option:
                 throw QueryError(
                     .invalidIndexSpecificationOption,
-                    "The field '\(option)' is not valid for an index specification. Specification: \(specification)")
+                    "The field '\(option)' is not valid for an index specification. Specification: "
+                        + "\(brief: specification)"
+                )
             }
         }
         descriptor.options = others.finish()
@@ -197,7 +199,7 @@ struct IndexSpecification {
             throw QueryError(
                 code,
                 "TTL index 'expireAfterSeconds' option must be within an acceptable range, try a different number than "
-                    + "\(value)")
+                    + "\(brief: value)")
         }
         return Int64(number)
     }
@@ -208,7 +210,7 @@ struct IndexSpecification {
             throw QueryError(code, "TTL indexes are single-field indexes, compound indexes do not support TTL.")
         }
         guard field.value.isNumber, field.name != "$**", !field.name.string.hasSuffix(".$**") else {
-            throw QueryError(code, "TTL indexes are ascending or descending indexes on one field, not \(key)")
+            throw QueryError(code, "TTL indexes are ascending or descending indexes on one field, not \(brief: key)")
         }
         guard field.name != "_id" else {
             throw QueryError(code, "The field 'expireAfterSeconds' is not valid for an _id index specification")
@@ -230,13 +232,13 @@ struct IndexSpecification {
                     .indexKeySpecsConflict,
                     "An existing index has the same name as the requested index. When index names are not specified, they "
                         + "are auto generated and can cause conflicts. Please refer to our documentation. Requested "
-                        + "index: \(wanted.document), existing index: \(index.document)")
+                        + "index: \(brief: wanted.document), existing index: \(brief: index.document)")
             }
             guard index.expireAfterSeconds == wanted.expireAfterSeconds else {
                 throw QueryError(
                     .indexOptionsConflict,
                     "An equivalent index already exists with the same name but different options. Requested index: "
-                        + "\(wanted.document), existing index: \(index.document)")
+                        + "\(brief: wanted.document), existing index: \(brief: index.document)")
             }
             return index
         }

@@ -21,7 +21,10 @@ extension Router {
         var wanted: [IndexDescriptor] = []
         let ignoresUnknown = command.body.flag("ignoreUnknownIndexOptions") ?? false
         for given in specifications {
-            if let index = try IndexSpecification(given, ignoresUnknown: ignoresUnknown).descriptor {
+            let index = try await hereOrApart(reading: command.body.byteCount, context) { () throws(QueryError) in
+                try IndexSpecification(given, ignoresUnknown: ignoresUnknown).descriptor
+            }
+            if let index {
                 wanted.append(index)
             } else if let asked = try given.givenCollation(), let collation = try Collation.parse(asked),
                 try await collection(namespace, fresh: true, context)?.collation(asGiven: nil) != collation
@@ -292,12 +295,12 @@ extension Router {
             // By value, so that 1 and 1.0 mean the same direction.
             let found = descriptor.clientIndexes.filter { Value.document($0.key) == .document(key) }
             guard let index = found.first else {
-                throw QueryError(.indexNotFound, "can't find index with key: \(key)")
+                throw QueryError(.indexNotFound, "can't find index with key: \(brief: key)")
             }
             guard found.count == 1 else {
                 throw QueryError(
                     .ambiguousIndexKeyPattern,
-                    "\(found.count) indexes found for key: \(key), use the index name instead")
+                    "\(found.count) indexes found for key: \(brief: key), use the index name instead")
             }
             return [index.id]
         default:

@@ -69,7 +69,7 @@ extension Router {
     /// Copies all documents in their order, as far as they fit.
     func copy(_ source: Namespace, into target: Namespace) async throws(QueryError) {
         let arguments = AggregateArguments(stages: [], batchSize: 1000)
-        let pipeline = try parse(arguments, [])
+        let pipeline = try Pipeline(parsing: [])
         let cursor = try await open(
             pipeline, arguments, over: source, ownStep)
         do throws(QueryError) {

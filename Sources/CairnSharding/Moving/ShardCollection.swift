@@ -45,7 +45,7 @@ extension Router {
         guard key.count == 1, let value = key["_id"], value == "hashed" || value.int64Exactly == 1 else {
             throw QueryError(
                 .commandNotSupported,
-                "the shard key \(key) is not supported: collections are sharded by {_id: \"hashed\"}")
+                "the shard key \(brief: key) is not supported: collections are sharded by {_id: \"hashed\"}")
         }
         if value == "hashed", body.flag("unique") == true {
             throw QueryError(.invalidOptions, "Hashed shard keys cannot be declared unique.")

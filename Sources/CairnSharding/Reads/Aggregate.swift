@@ -86,16 +86,14 @@ extension Router {
     }
 
     /// Parses what a client sent, which may be long.
+    ///
+    /// - Parameter merge: the router's part of it, to parse in the place of the whole.
     func parse(
-        _ arguments: AggregateArguments, _ collation: Collation?, _ context: CommandContext
+        _ arguments: AggregateArguments, merge: [Document]? = nil, _ collation: Collation?, _ context: CommandContext
     ) async throws(QueryError) -> Pipeline {
-        let stages = arguments.stages
-        guard stages.reduce(0, { $0 + $1.byteCount }) > options.argumentBytesAtOnce else {
-            return try parse(arguments, stages, collation)
-        }
-        let environment = queryContext(arguments, collation)
-        return try await apart(context) { () throws(QueryError) in
-            let pipeline = try Pipeline(parsing: stages, context: environment)
+        let (stages, environment) = (merge ?? arguments.stages, queryContext(arguments, collation))
+        return try await hereOrApart(reading: stages.byteCount, context) { () throws(QueryError) in
+            let pipeline = try Pipeline(parsing: stages, context: environment, allowsInternal: merge != nil)
             try pipeline.checkCollation()
             return pipeline
         }
@@ -115,15 +113,6 @@ extension Router {
         return context
     }
 
-    func parse(
-        _ arguments: AggregateArguments, _ stages: [Document], _ collation: Collation? = nil, isMerge: Bool = false
-    ) throws(QueryError) -> Pipeline {
-        let pipeline = try Pipeline(
-            parsing: stages, context: queryContext(arguments, collation), allowsInternal: isMerge)
-        try pipeline.checkCollation()
-        return pipeline
-    }
-
     /// Opens the pipeline on its groups.
     ///
     /// - Parameter name: what clients know the cursor by, if that is not the collection.
@@ -140,9 +129,11 @@ extension Router {
         }
         let cursor = try await withOwners(of: namespace, context) { (descriptor, isRepeated) async throws(QueryError) in
             let collation = try descriptor.collation(asGiven: arguments.collation)
-            if collation != given { pipeline = try parse(arguments, arguments.stages, collation) }
-            let filter = try pipeline.leading().filter.source
-            let split = try pipeline.split(over: descriptor)
+            if collation != given { pipeline = try await parse(arguments, collation, context) }
+            let (filter, split) = try await hereOrApart(reading: arguments.stages.byteCount, context) {
+                [pipeline] () throws(QueryError) in
+                (try pipeline.leading().filter.source, try pipeline.split(over: descriptor))
+            }
             // All are sent the same pipeline, whatever `_id`s it lists.
             let targets = Targets(try await targets(for: filter, in: descriptor, collation, context).chunks)
             let groups = targets.groups
@@ -158,9 +149,11 @@ extension Router {
             if !isRepeated, groups.count > 1 {
                 read.jointRequest = jointRequest(pipeline, arguments, on: groups, of: descriptor)
             }
+            // Before cursors are open at the groups, which a failure would leave behind.
+            let rest = isWhole ? [] : split.sorted?.merge ?? split.merge
+            let merging = rest.isEmpty ? nil : try await parse(arguments, merge: rest, collation, context)
             let (streams, isJoint) = try await open(read, context)
-            return try merge(
-                streams, split, arguments, collation, descriptor, isWhole: isWhole || isJoint, name ?? namespace)
+            return try merge(streams, split, merging, descriptor, isWhole: isWhole || isJoint, name ?? namespace)
         }
         if let cursor { return cursor }
         // No collection, no documents; what the pipeline makes of none is for the pipeline to say.
@@ -211,17 +204,14 @@ extension Router {
     }
 
     private func merge(
-        _ streams: [CursorStream], _ split: Pipeline.Split, _ arguments: AggregateArguments,
-        _ collation: Collation?, _ descriptor: CollectionDescriptor, isWhole: Bool, _ namespace: Namespace
+        _ streams: [CursorStream], _ split: Pipeline.Split, _ rest: Pipeline?, _ descriptor: CollectionDescriptor,
+        isWhole: Bool, _ namespace: Namespace
     ) throws(QueryError) -> RouterCursor {
         let id = cursors.newID(random: random)
         if isWhole {
             return try RouterCursor(id: id, namespace: namespace.description, router: self, streams: streams)
         }
-        let rest = split.sorted?.merge ?? split.merge
-        let executor =
-            rest.isEmpty
-            ? nil : MergeExecution(try parse(arguments, rest, collation, isMerge: true))
+        let executor = rest.map { MergeExecution($0) }
         let order = streams.count > 1 ? try split.order(in: descriptor) : split.sorted?.by
         return try RouterCursor(
             id: id, namespace: namespace.description, router: self, streams: streams, order: order,

@@ -25,6 +25,8 @@ extension Router {
             return try await explain(inner, over: view, verbosity: verbosity, command.context)
         }
         var question = ExplainQuestion(name: name, arguments: inner.removing(name), verbosity: verbosity)
+        let explained = ClientCommand(name: name, database: command.database, body: inner, command.context)
+        let variables = try await variables(of: explained)
         let filter: Document
         switch name {
         case "find": filter = try inner.nested("filter") ?? Document()
@@ -38,18 +40,19 @@ extension Router {
             filter = try statements[0].nested("q") ?? Document()
         case "aggregate":
             let stages = try inner.list("pipeline")?.documents(of: "pipeline") ?? []
-            let environment = QueryContext(nowMilliseconds: clock.wallMilliseconds)
-            let pipeline = try await hereOrApart(reading: inner.byteCount, command.context) { () throws(QueryError) in
-                try Pipeline(parsing: stages, context: environment)
-            }
+            let arguments = AggregateArguments(stages: stages, variables: variables)
+            let pipeline = try await parse(arguments, nil, command.context)
             guard pipeline.report == nil else {
                 throw QueryError(.commandNotSupported, "explain of a pipeline that reads no documents is not supported")
             }
-            filter = try pipeline.leading().filter.source
+            filter = try await hereOrApart(command.context) { () throws(QueryError) in
+                try pipeline.leading().filter.source
+            }
             question.pipeline = pipeline
         default:
             throw QueryError(.commandNotFound, "Explain failed due to unknown command: \(name)")
         }
+        if let variables { question.arguments.set("let", .document(variables)) }
         let begun = clock.nanoseconds
         let (plans, split) = try await explainAtOwners(
             namespace, filter: filter, question, command.context)
@@ -93,7 +96,9 @@ extension Router {
             let joined =
                 isRepeated
                 ? nil : question.pipeline.flatMap { joinedCollections(of: $0, in: groups, namespace.database) }
-            let split = joined == nil ? try question.split(for: groups.count, of: descriptor) : nil
+            let split = try await hereOrApart(reading: question.arguments.byteCount, context) { () throws(QueryError) in
+                joined == nil ? try question.split(for: groups.count, of: descriptor) : nil
+            }
             var body = ReadBody(try question.body(for: groups.count, split))
             body.join(joined ?? [])
             let replies = try await caller.ask(targets.questions(.explain, body.document, of: descriptor), context)

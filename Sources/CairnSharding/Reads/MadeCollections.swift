@@ -81,23 +81,27 @@ extension Router {
     func find(
         _ command: ClientCommand, in documents: [Document], of namespace: Namespace
     ) async throws(QueryError) -> Document {
-        let query = try FindArguments(command.body)
+        var query = try FindArguments(command.body)
+        query.variables = try await variables(of: command)
         let collation = try query.collation.flatMap { (given) throws(QueryError) in try Collation.parse(given) }
-        let matched = try await matching(query.filter, collation, among: documents, command.context)
-        let found = try await hereOrApart(reading: command.body.byteCount, command.context) { () throws(QueryError) in
-            try Router.page(of: matched, for: query, collation)
+        let now = clock.wallMilliseconds
+        let found = try await hereOrApart(reading: command.body.byteCount, command.context) {
+            [query] () throws(QueryError) in
+            try Router.page(of: documents, for: query, query.environment(collation, nowMilliseconds: now))
         }
         return try await firstReply(
             try cursor(over: found, namespace: namespace.description), batchSize: firstBatchSize(query.batchSize),
             isSingleBatch: query.isSingleBatch, command.context)
     }
 
-    /// Sorts, skips, limits and projects.
+    /// Filters, sorts, skips, limits and projects.
     private static func page(
-        of matched: [Document], for query: FindArguments, _ collation: Collation?
+        of documents: [Document], for query: FindArguments, _ environment: QueryContext
     ) throws(QueryError) -> [Document] {
-        var found = matched
-        if let order = try query.sortSpecification(collation) {
+        let filter = try Filter(parsing: query.filter, context: environment)
+        var found: [Document] = []
+        for document in documents where try filter.matches(document) { found.append(document) }
+        if let order = try query.sortSpecification(environment.collation) {
             var keyed: [(key: [UInt8], document: Document)] = []
             for document in found { keyed.append((try order.sortKey(of: document), document)) }
             keyed.sort { $0.key.lexicographicallyPrecedes($1.key) }
@@ -107,7 +111,7 @@ extension Router {
         }
         found.removeFirst(min(found.count, Int(clamping: query.skip)))
         if query.limit > 0 { found = Array(found.prefix(Int(clamping: query.limit))) }
-        if let projection = try query.parsedProjection(in: query.environment(collation)) {
+        if let projection = try query.parsedProjection(in: environment) {
             for index in found.indices { found[index] = try projection.apply(found[index]) }
         }
         return found
@@ -127,21 +131,14 @@ extension Router {
     }
 
     func distinct(
-        _ command: ClientCommand, in documents: [Document], of namespace: Namespace
+        _ key: String, _ command: ClientCommand, in documents: [Document]
     ) async throws(QueryError) -> Document {
-        guard let key = try command.body.string("key") else {
-            throw QueryError(.missingRequiredField, "BSON field 'distinct.key' is missing but a required field")
+        let collation = try command.body.givenCollation().flatMap { (given) throws(QueryError) in
+            try Collation.parse(given)
         }
-        let pipeline = try Pipeline(
-            parsing: [
-                ["$match": .document(try command.body.nested("query") ?? Document())],
-                ["$unwind": .string(BSONString("$\(key)"))],
-                ["$group": ["_id": .string(BSONString("$\(key)"))]], ["$sort": ["_id": 1]],
-            ], context: QueryContext(nowMilliseconds: clock.wallMilliseconds))
-        let cursor = try cursor(
-            over: documents, namespace: namespace.description, executor: MergeExecution(pipeline),
-            database: command.database)
-        let values = try await cursor.nextBatch(nil, command.context).map { $0["_id"] ?? .null }
-        return ["values": .array(BSONArray(values)), "ok": 1.0]
+        let filter = try command.body.nested("query") ?? Document()
+        let found = try await matching(filter, collation, among: documents, command.context)
+        let values = try await values(at: key, in: found, collation, command.context)
+        return try await distinctReply(of: [values], collation, command.context)
     }
 }

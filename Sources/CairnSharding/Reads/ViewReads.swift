@@ -39,21 +39,24 @@ extension Router {
             stages: try query.stages(), hint: command.body["hint"], collation: try command.body.givenCollation())
         let collation = try Collation.parse(view.collation)
         let cursor = try await open(arguments, over: view, command.context)
-        var distinct = try Distinct(path: key, collation: collation)
+        var parts: [Document] = []
+        var byteCount = 0
         do throws(QueryError) {
             while !cursor.isFinished {
                 let batch = try await cursor.nextBatch(1000, command.context)
                 if batch.isEmpty { break }
-                for document in batch { try distinct.add(document) }
+                let part = try await values(at: key, in: batch, collation, command.context)
+                parts.append(part)
+                byteCount += part.byteCount
+                guard byteCount > 2 * options.replyBytesMax else { continue }
+                parts = [try await distinctReply(of: parts, collation, command.context)]
+                byteCount = parts.byteCount
             }
         } catch {
             closeAtGroups(cursor)
             throw error
         }
-        let sorted = distinct.values.sorted {
-            Value.compare(collation?.folded($0) ?? $0, collation?.folded($1) ?? $1) < 0
-        }
-        return ["values": .array(BSONArray(sorted)), "ok": 1.0]
+        return try await distinctReply(of: parts, collation, command.context)
     }
 
     /// `explain` of a read of a view: that of the pipeline which it becomes.

@@ -17,7 +17,10 @@ extension Router {
         let options = try StreamOptions(command, stages: arguments.stages)
         var rest = arguments
         rest.stages = options.stages
-        let maker = try EventMaker(options, try await parse(rest, collation, context))
+        let pipeline = try await parse(rest, collation, context)
+        let maker = try await hereOrApart(reading: rest.stages.byteCount, context) { () throws(QueryError) in
+            try EventMaker(options, pipeline)
+        }
         try await require(.changeStreams, for: "change streams")
         let (audience, start) = try await join(options, for: context)
         try makeRoomForCursor()

@@ -47,7 +47,7 @@ extension Router {
         var batch = InsertBatch(statementIDs: statementIDs)
         batch.reserve(documents.count)
         for index in documents.indices {
-            if index & 127 == 127 { try await makeWay(since: &turnBegan) }
+            if index & 127 == 127 || documents[index].byteCount > 8 << 10 { try await makeWay(since: &turnBegan) }
             do throws(QueryError) {
                 documents[index] = try documents[index].checkedForInsertion(
                     at: options.keepsEmptyTimestamps ? nil : insertionTime(of: index))
