@@ -49,7 +49,8 @@ extension DefaultStringInterpolation {
     package mutating func appendInterpolation(brief document: Document) {
         let text = ExtendedJSON.beginning(of: document, bytesMax: Value.shownBytesMax)
         appendLiteral(text)
-        if text.utf8.count >= Value.shownBytesMax { appendLiteral("...") }
+        // It is cut between characters.
+        if text.utf8.count > Value.shownBytesMax - 4 { appendLiteral("...") }
     }
 
     package mutating func appendInterpolation(brief value: Value) {

@@ -29,12 +29,14 @@ package enum RequestShape {
     private static func shape(of document: Document, depth: Int) -> String {
         guard depth < depthMax else { return "{…}" }
         var parts: [String] = []
-        for element in document where depth > 0 || !envelope.contains(element.name.string) {
-            if parts.count == fieldsMax {
+        for element in document {
+            let name = String(decoding: element.name.utf8.prefix(charactersMax), as: UTF8.self)
+            if depth == 0, envelope.contains(name) { continue }
+            if parts.count == fieldsMax || parts.last?.utf8.count ?? 0 > charactersMax {
                 parts.append("…")
                 break
             }
-            parts.append("\(element.name.string): \(shape(of: element.value, depth: depth + 1))")
+            parts.append("\(name): \(shape(of: element.value, depth: depth + 1))")
         }
         return "{\(parts.joined(separator: ", "))}"
     }

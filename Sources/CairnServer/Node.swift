@@ -41,6 +41,7 @@ public final class Node: Service {
     public func run() async throws {
         let configuration = shared.configuration
         FreedMemory.limitHeaps()
+        FreedMemory.relieveLoops()
         if configuration.hasSecrets { CoreFiles.forbid() }
         let files = FileDescriptorLimit.raise()
         // Two a tablet, a few for tables that are read, and one a connection.

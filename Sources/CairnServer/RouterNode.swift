@@ -40,6 +40,7 @@ public final class RouterNode: Service {
     /// - Throws: ``ClientError`` when no node of the cluster answers, and what keeps the port from being listened on.
     public func run() async throws {
         FreedMemory.limitHeaps()
+        FreedMemory.relieveLoops()
         let observer = LoopTurns.Observer()
         let group = MultiThreadedEventLoopGroup(
             numberOfThreads: configuration.eventLoops, metricsDelegate: observer)

@@ -3,7 +3,7 @@
 The fixture `nothing_holds_a_node` looks at the logs.
 """
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from pymongo.errors import WriteError
@@ -23,7 +23,7 @@ def refusal(collection, document):
 def test_a_validator_knows_the_time_of_the_write(db):
     past = {"$expr": {"$lte": ["$at", "$$NOW"]}}
     db.create_collection("c", validator={"n": 1, **past})
-    now = datetime.now(timezone.utc)
+    now = datetime.now(UTC)
     db.c.insert_one({"n": 1, "at": now - timedelta(hours=1)})
     assert db.c.update_one({}, {"$currentDate": {"at": True}}).modified_count == 1
     for n, hours, broken in [(1, 1, 1), (2, -1, 0)]:

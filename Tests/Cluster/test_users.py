@@ -5,6 +5,7 @@ import threading
 import time
 
 import bson
+import pymongo
 import pytest
 from bson import Binary, Int64
 from bson.raw_bson import RawBSONDocument
@@ -455,3 +456,15 @@ def test_an_open_cluster_is_closed_node_by_node_while_clients_write():
             writer.join()
         assert not failures
         assert cluster.login(name).shop.stones.count_documents({}) == len(written) > 0
+
+
+def test_F11_costly_filters_of_users_keep_no_large_message_waiting(closed, shop):
+    numbers = {"$range": [{"$strLenCP": "$user"}, 100_000]}
+    costly = {"$expr": {"$map": {"input": numbers, "in": {"$sum": numbers}}}}
+    admin = closed.owner.admin
+    for _ in range(6):
+        with pytest.raises(PyMongoError), pymongo.timeout(0.3):
+            admin.command("usersInfo", 1, filter=costly)
+    with pymongo.timeout(20):
+        shop.stones.insert_one({"text": "x" * 2_000_000})
+        assert admin.command("usersInfo", 1, filter={"user": "nobody"})["users"] == []

@@ -54,10 +54,12 @@ final class IndexState: Sendable {
             rules = .unknown
         }
         isSuccessor = descriptor.predecessor != nil
+        // With bytes of its own: it may outlive this version of the collection's descriptor.
         var extractor = try IndexKeyExtractor(
-            pattern: descriptor.key, isSparse: descriptor.isSparse, wildcardProjection: descriptor.wildcardProjection,
+            pattern: descriptor.key.compacted(), isSparse: descriptor.isSparse,
+            wildcardProjection: descriptor.wildcardProjection,
             collation: collation)
-        extractor.condition = descriptor.partialFilter.map { StoredFilter($0, collation: collation) }
+        extractor.condition = descriptor.partialFilter.map { StoredFilter($0.compacted(), collation: collation) }
         if let mistake = extractor.condition?.knownMistake { throw mistake }
         extractor.hasFormerSparseKeys = rules == .former
         self.extractor = extractor
@@ -71,9 +73,11 @@ final class IndexState: Sendable {
 
     /// The same index, of which something else is known.
     ///
-    /// - Parameter readySince: nil for as before.
-    init(_ index: IndexState, flags: IndexFlags, readySince: Version? = nil) {
-        descriptor = index.descriptor
+    /// - Parameters:
+    ///   - equal: a newer copy of its descriptor.
+    ///   - readySince: nil for as before.
+    init(_ index: IndexState, as equal: IndexDescriptor? = nil, flags: IndexFlags, readySince: Version? = nil) {
+        descriptor = equal ?? index.descriptor
         extractor = index.extractor
         paths = index.paths
         routes = index.routes
@@ -128,6 +132,7 @@ final class CollectionState: Sendable {
             var since = version
             let old = previous?.indexes.first { $0.id == index.id }
             if let old, old.isReady { since = old.readySince }
+            if let old, old.descriptor == index { return IndexState(old, as: index, flags: flags, readySince: since) }
             return try IndexState(index, of: descriptor.id, flags: flags, readySince: since, use: old?.use)
         }
         clusteredIndex =

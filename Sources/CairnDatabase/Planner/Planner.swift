@@ -38,6 +38,8 @@ struct Planner {
             throw QueryError(
                 ErrorCode(51173), "When using min()/max() a hint of which index to use must be provided")
         }
+        // Every way below goes through all conditions.
+        if filter.source.byteCount > 64 << 10 { try WorkMeter.pass(parsing: filter.source.byteCount) }
         if let hint { return PlanChoice(winner: try hinted(filter, sort, hint, window)) }
         if let access = recordAccess(filter) {
             // One document is in every order.

@@ -203,7 +203,7 @@ struct PlanStages {
 
     mutating func addProjection(_ projection: Document, isCovered: Bool) {
         let isSimple = projection.allSatisfy { element in
-            (element.value.isNumber || element.value.asBool != nil) && !element.name.string.contains(".")
+            (element.value.isNumber || element.value.asBool != nil) && !element.name.utf8.contains(0x2E)
         }
         let name = isCovered ? "PROJECTION_COVERED" : isSimple ? "PROJECTION_SIMPLE" : "PROJECTION_DEFAULT"
         add(name, [("transformBy", .document(projection))])

@@ -22,7 +22,7 @@ extension Evaluator {
 
         // What cannot be parsed must not get into the log: every replica would stumble over it.
         let state = try CollectionState(
-            new, group: catalog.group, flags: [:], previous: nil, at: Version(rawValue: 0))
+            new, group: catalog.group, flags: [:], previous: old, at: Version(rawValue: 0))
         if new.options["validator"] != old?.descriptor.options["validator"],
             let mistake = state.validation?.filter.knownMistake
         {

@@ -28,7 +28,7 @@ extension Evaluator {
         let arguments = try FindArguments(body)
         let collation = arguments.collation(in: collection)
         queryContext.collation = collation
-        let sort = try arguments.sort.map { try SortSpecification(parsing: $0, collation: collation) }
+        let sort = try parse(.sort, arguments.sort) { try SortSpecification(parsing: $0, collation: collation) }
         let projection = try parse(.projection, arguments.projection) { [queryContext] in
             try Projection(parsing: $0, context: queryContext)
         }

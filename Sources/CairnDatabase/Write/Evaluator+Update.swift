@@ -187,7 +187,9 @@ extension Evaluator {
         let seconds = UInt32(truncatingIfNeeded: context.nowMilliseconds / 1_000)
         let (id, validation) = (objectIDs.next(seconds: seconds), validation(of: collection))
         // What the filter asks for goes into the document, too.
-        let isLong = statement.byteCount + statement.find.filter.byteCount >= options.bytesCopiedAtOnce
+        let isLong =
+            statement.byteCount >= options.bytesCopiedAtOnce
+            || statement.find.filter.byteCount > options.argumentBytesAtOnce
         let (document, key) = try work(.upsert, on: Document(), of: index, isLong: isLong) {
             let document = try (statement.supplied ?? statement.update).upsertDocument(
                 filter: statement.supplied == nil ? statement.filter : .all, newID: .objectID(id))

@@ -71,7 +71,7 @@ package struct LongShapes {
         mutating func append(_ document: Document) {
             for element in document {
                 guard take() else { return }
-                bytes.append(contentsOf: element.name.utf8)
+                bytes.append(contentsOf: element.name.utf8.prefix(Self.bytesMax))
                 bytes.append(0xFF)
                 switch element.type {
                 case .document:

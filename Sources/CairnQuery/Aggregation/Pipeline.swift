@@ -46,6 +46,7 @@ public struct Pipeline: Sendable {
     public let output: PipelineOutput?
     /// What the pipeline runs over instead of the collection's documents; the steps are those behind it.
     public let report: PipelineReport?
+    let remains: Remains?
 
     /// Every stage that exists here, for error messages and the documentation's table.
     static let stageNames = Set(StageParser.table.keys)
@@ -117,6 +118,8 @@ public struct Pipeline: Sendable {
         self.steps = try Self.optimized(steps)
         self.output = output
         self.report = report
+        needsForeignDocuments = steps.contains { $0.stage.needsForeignDocuments }
+        remains = .of((self.steps, output), parsedFrom: stages.reduce(0) { $0 + $1.byteCount })
     }
 
     init(steps: [Step], context: QueryContext) {
@@ -124,6 +127,8 @@ public struct Pipeline: Sendable {
         self.context = context
         output = nil
         report = nil
+        needsForeignDocuments = steps.contains { $0.stage.needsForeignDocuments }
+        remains = .of(steps, parsedFrom: steps.reduce(0) { $0 + $1.source.byteCount })
     }
 
     /// The stages as documents that parse to this pipeline, without its ``output``.
@@ -144,7 +149,7 @@ public struct Pipeline: Sendable {
 
     /// True when a stage needs documents of other collections, so that only an executor that is given
     /// ``ForeignDocuments`` can run it.
-    public var needsForeignDocuments: Bool { steps.contains { $0.stage.needsForeignDocuments } }
+    public let needsForeignDocuments: Bool
 
     /// Whether every document of the input is asked for before the first one comes out.
     public var drainsInput: Bool {

@@ -213,6 +213,7 @@ public final class PipelineExecutor {
     /// All stages that others have not let go of.
     private var runners: [WeakRunner] = []
     private let memory: MemoryAccount?
+    private let remains: Remains?
 
     private struct WeakRunner {
         weak var runner: StageRunner?
@@ -221,6 +222,7 @@ public final class PipelineExecutor {
     init(_ pipeline: Pipeline, isMeasured: Bool = false) {
         input = InputRunner()
         memory = pipeline.context.memory
+        remains = pipeline.remains
         var runner: StageRunner = input
         for (index, step) in pipeline.steps.enumerated() {
             if case .unwind(let unwind) = step.stage, (runner as? LookupRunner)?.absorb(unwind) == true { continue }

@@ -13,6 +13,7 @@ public struct Filter: Sendable {
     /// The filter as it was given.
     public let source: Document
     let node: FilterNode
+    private var remains: Remains?
 
     /// Matches every document.
     public static let all = Filter(source: Document(), node: .always(true))
@@ -28,6 +29,7 @@ public struct Filter: Sendable {
         source = document
         node = try parser.parse(document, depth: 0)
         scope = parser.scope
+        remains = .of(node, parsedFrom: document.byteCount)
     }
 
     private init(source: Document, node: FilterNode) {

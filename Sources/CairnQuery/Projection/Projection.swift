@@ -15,6 +15,7 @@ public struct Projection: Sendable {
     public let positionalPath: String?
     /// The paths that are kept, when the projection does nothing else: what a covering index must have. `_id` included.
     public let includedPaths: [String]?
+    private var remains: Remains?
 
     /// - Throws: MongoDB's codes 31249 to 31256 and their neighbours.
     public init(
@@ -47,6 +48,7 @@ public struct Projection: Sendable {
         if !isInclusion && tree.names.isEmpty { tree.keepsOthers = true }
         self.tree = tree
         includedPaths = isInclusion && !parser.hasMoreThanInclusions ? parser.includedPaths : nil
+        remains = .of((tree, includedPaths), parsedFrom: document.byteCount)
     }
 
     /// True when applying changes nothing.

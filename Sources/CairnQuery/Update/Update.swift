@@ -31,6 +31,7 @@ public struct Update: Sendable {
     public static let depthMax = 180
     /// Whether a result can be deeper than its parts were known to be.
     private let checksDepth: Bool
+    private var remains: Remains?
 
     /// - Parameter value: A document (operators or a replacement) or an array (a pipeline).
     /// - Throws: code 9 (FailedToParse), 40 (ConflictingUpdateOperators), 52, 56 and what else MongoDB says.
@@ -49,6 +50,8 @@ public struct Update: Sendable {
                 positionalPath = parser.positionalPath
                 touchedPaths = parser.touchedPaths
                 checksDepth = parser.checksDepth
+                let byteCount = arrayFilters.reduce(document.byteCount) { $0 + $1.byteCount }
+                remains = .of((body, self.arrayFilters, touchedPaths), parsedFrom: byteCount)
                 return
             }
             for element in document where element.name.utf8.first == 0x24 {
@@ -72,6 +75,7 @@ public struct Update: Sendable {
             }
             kind = .pipeline
             body = .pipeline(stages)
+            remains = .of(stages, parsedFrom: array.document.byteCount)
             checksDepth = true
         default:
             throw QueryError(.failedToParse, "Update argument must be either an object or an array")
@@ -142,7 +146,9 @@ public struct Update: Sendable {
             result = try Self.replace(ids.first?.value, replacement)
         case .operators, .pipeline:
             var tree = UpdateTree(path: "")
-            for (path, value) in filter.equalityFields {
+            let fields = filter.equalityFields
+            try WorkMeter.pass(64 * fields.count)
+            for (path, value) in fields {
                 do {
                     try tree.insert(.set(value), at: path.components.map(UpdateTree.Step.field)[...], of: path.string)
                 } catch {

@@ -93,6 +93,8 @@ struct CollectionUses: Sendable {
     subscript(namespace: String) -> Use { uses[namespace] ?? Use() }
 
     mutating func note(_ namespace: String, _ kind: Kind, microseconds: Int64) {
+        // A command that was refused for its name comes here too.
+        guard namespace.utf8.count <= Namespace.bytesMax else { return }
         guard uses[namespace] != nil || uses.count < Self.collectionsMax else { return }
         uses[namespace, default: Use()].add(kind, microseconds: microseconds)
     }

@@ -47,7 +47,8 @@ enum HelloCommand {
             connection.clientMetadata = client
         }
         if case .array(let offered)? = invocation.body["compression"] {
-            connection.compressors = offered.compactMap {
+            // The protocol has four.
+            connection.compressors = offered.prefix(64).compactMap {
                 if case .string(let name) = $0 { Compressor(name: name.string) } else { nil }
             }
         }

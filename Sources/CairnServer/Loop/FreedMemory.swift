@@ -1,4 +1,6 @@
 import CMalloc
+import CairnQuery
+import Dispatch
 import NIOPosix
 
 /// Gives memory that the process has freed back to the system.
@@ -25,6 +27,17 @@ struct FreedMemory {
         // one.
         _ = mallopt(M_MMAP_THRESHOLD, 32 << 20)
         _ = mallopt(M_TRIM_THRESHOLD, 64 << 20)
+    }
+
+    /// Has other threads free the long queries that a loop is done with. To be called when the process starts.
+    static func relieveLoops() {
+        Remains.disposal.withLock {
+            $0 = { free in
+                guard MultiThreadedEventLoopGroup.currentEventLoop != nil else { return }
+                // By then the turn is over in which the loop lets go of them. If not, the loop frees them itself.
+                DispatchQueue.global().asyncAfter(deadline: .now() + .milliseconds(100), execute: free)
+            }
+        }
     }
 
     /// Looks through the heaps when it is time to, on another thread.

@@ -16,12 +16,18 @@ extension Router {
         return (variables ?? Document()).removing(userRoles).appending(userRoles, account.rolesVariable)
     }
 
+    /// Each group lists them on its loop, for each share of a write.
+    private static let variablesMax = 10_000
     fileprivate static let userRoles = "USER_ROLES"
 
     private func values(of variables: Document?, _ context: CommandContext) async throws(QueryError) -> Document? {
         guard let variables else { return nil }
         let environment = QueryContext(nowMilliseconds: clock.wallMilliseconds)
         return try await hereOrApart(reading: variables.byteCount, context) { () throws(QueryError) in
+            guard variables.count <= Router.variablesMax else {
+                throw QueryError(
+                    .badValue, "'let' may have \(Router.variablesMax) variables; put more values into an array")
+            }
             var builder = DocumentBuilder()
             // A view may filter by the user's roles, so no client may say what they are.
             for variable in variables where variable.name != Router.userRoles {

@@ -6,14 +6,14 @@ public struct Namespace: Hashable, Sendable, CustomStringConvertible {
     public let collection: String
 
     /// The longest full name, as MongoDB has it.
-    static let bytesMax = 255
+    package static let bytesMax = 255
 
     /// - Throws: `InvalidNamespace` (73) when MongoDB would refuse one of the names.
     public init(database: String, collection: String) throws(QueryError) {
         try Namespace.check(database: database)
-        guard !collection.isEmpty, !collection.utf8.contains(0), !collection.utf8.contains(UInt8(ascii: "$")),
-            collection.utf8.first != UInt8(ascii: "."),
-            database.utf8.count + 1 + collection.utf8.count <= Namespace.bytesMax
+        guard database.utf8.count + 1 + collection.utf8.count <= Namespace.bytesMax, !collection.isEmpty,
+            !collection.utf8.contains(0), !collection.utf8.contains(UInt8(ascii: "$")),
+            collection.utf8.first != UInt8(ascii: ".")
         else { throw QueryError(.invalidNamespace, "Invalid namespace specified '\(database).\(collection)'") }
         self.database = database
         self.collection = collection

@@ -3,11 +3,20 @@ import CairnQuery
 
 /// An element of the `indexes` of `createIndexes`, checked.
 struct IndexSpecification {
+    /// Each replica parses it on its loop.
+    private static let bytesMax = 32 << 10
+
     /// What is asked for, without a number; nil for the index on `_id`, which is always there.
     let descriptor: IndexDescriptor?
 
     /// - Throws: code 67 (CannotCreateIndex) and its neighbours for what cannot be an index, 115 for what is none here.
     init(_ specification: Document, ignoresUnknown: Bool = false) throws(QueryError) {
+        let filterBytes = specification["partialFilterExpression"]?.asDocument?.byteCount ?? 0
+        guard specification.byteCount - filterBytes <= Self.bytesMax else {
+            throw QueryError(
+                .cannotCreateIndex,
+                "the name, key and options of an index may have \(Self.bytesMax) bytes, beside its partial filter")
+        }
         guard let key = try specification.nested("key") else {
             throw QueryError(.failedToParse, "The 'key' field is a required property of an index specification")
         }

@@ -25,12 +25,12 @@ extension FindArguments {
             throw QueryError(
                 ErrorCode(51173), "When using min()/max() a hint of which index to use must be provided")
         }
-        guard pattern.allSatisfy({ $0.value.isNumber }) else {
+        guard pattern.allSatisfy(\.type.isNumber) else {
             throw QueryError(ErrorCode(51174), "min and max need an index whose keys are in order")
         }
         for (name, bound) in [("min", minimum), ("max", maximum)] {
             guard let bound else { continue }
-            guard bound.map(\.name) == pattern.map(\.name) else {
+            guard bound.elementsEqual(pattern, by: { $0.name == $1.name }) else {
                 throw QueryError(ErrorCode(51174), "The hint provided does not work with \(name) query")
             }
         }

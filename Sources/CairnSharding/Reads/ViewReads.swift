@@ -9,8 +9,11 @@ extension Router {
         if let option = query.collectionOnlyOption {
             throw QueryError(.invalidPipelineOperator, "Option \(option) not supported in aggregation.")
         }
+        let stages = try await hereOrApart(reading: query.projection?.byteCount ?? 0, context) {
+            () throws(QueryError) in try query.stages()
+        }
         var arguments = AggregateArguments(
-            stages: try query.stages(), variables: query.variables, hint: query.hint, batchSize: query.batchSize,
+            stages: stages, variables: query.variables, hint: query.hint, batchSize: query.batchSize,
             collation: query.collation, allowsDiskUse: query.allowsDiskUse ?? true)
         if let natural = query.sort?["$natural"] { arguments.hint = .document(["$natural": natural]) }
         let cursor = try await open(arguments, over: view, context)
@@ -65,7 +68,10 @@ extension Router {
     ) async throws(QueryError) -> Document {
         let stages: [Document]
         switch inner.first!.name.string {
-        case "find": stages = try FindArguments(inner).stages()
+        case "find":
+            stages = try await hereOrApart(reading: inner.byteCount, context) { () throws(QueryError) in
+                try FindArguments(inner).stages()
+            }
         case "aggregate": stages = try inner.list("pipeline")?.documents(of: "pipeline") ?? []
         case "count":
             stages =
