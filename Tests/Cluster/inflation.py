@@ -77,6 +77,19 @@ COMMANDS = {
     "saslStart": {"saslStart": 1, "mechanism": "SCRAM-SHA-256", "payload": b"n"},
     "usersInfo": {"usersInfo": ["a"]},
 }
+ADMIN_COMMANDS = {
+    "bulkWrite": {
+        "bulkWrite": 1,
+        "ops": [{"update": 0, "filter": {"a": 1}, "updateMods": {"b": 1}}],
+        "nsInfo": [{"ns": "d.c"}],
+    },
+    "renameCollection": {"renameCollection": "d.x", "to": "d.y"},
+    "shardCollection": {"shardCollection": "d.c", "key": {"_id": "hashed"}},
+    "currentOp": {"currentOp": 1, "op": "none"},
+    "getParameter": {"getParameter": 1, "logLevel": 1},
+    "getLog": {"getLog": "global"},
+    "listDatabases": {"listDatabases": 1, "filter": {"name": "d"}},
+}
 
 
 def raw(elements):
@@ -145,7 +158,7 @@ def cases():
         f"{name}: {way.__name__} {'/'.join(map(str, path))}": functools.partial(
             replaced, command, path, way
         )
-        for name, command in COMMANDS.items()
+        for name, command in (COMMANDS | ADMIN_COMMANDS).items()
         for path, value in places(command)
         for way in ways(value)
     }
@@ -153,5 +166,7 @@ def cases():
 
 def addressed(command, database):
     """With the fields that a driver would add, without decoding the command."""
-    added = bson.encode({"$db": database, "maxTimeMS": 500})
-    return raw(bson.encode(command)[4:-1] + added[4:-1])
+    elements = bson.encode(command)[4:-1]
+    if elements[1 : elements.index(0)].decode() in ADMIN_COMMANDS:
+        database = "admin"
+    return raw(elements + bson.encode({"$db": database, "maxTimeMS": 500})[4:-1])

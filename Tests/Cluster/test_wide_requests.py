@@ -112,3 +112,13 @@ def test_F05_a_wildcard_index_of_many_paths(db):
     for n, stage in [(1_498, "IXSCAN"), (1_499, "COLLSCAN")]:
         assert db.c.count_documents({f"f{n}": n}) == 1
         assert stage in str(db.c.find({f"f{n}": n}).explain())
+
+
+@pytest.mark.largest_documents
+def test_F09_an_explanation_beyond_a_message_is_an_error(db):
+    db.c.insert_one({})
+    # Each group's plan repeats the filter.
+    command = {"find": "c", "filter": {"a": "x" * 5_000_000}}
+    with pytest.raises(OperationFailure, match="does not fit") as refused:
+        db.command("explain", command, verbosity="queryPlanner")
+    assert refused.value.code == 10334

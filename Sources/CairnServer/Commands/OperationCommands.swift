@@ -41,14 +41,21 @@ enum OperationCommands {
     }
 
     /// Fields beside `$all` and `$ownOps` are a filter on the operations.
-    private static func currentOp(_ invocation: Invocation, _ node: isolated NodeLoop) async throws -> Document {
+    private static func filter(in body: Document) -> Document {
         var conditions = DocumentBuilder()
-        for element in invocation.body.dropFirst()
+        for element in body.dropFirst()
         where !["$all", "$ownOps", "$truncateOps"].contains(element.name.string)
             && !GenericArguments.has(element.name)
         {
             conditions.append(element: element)
         }
+        return conditions.finish()
+    }
+
+    private static func currentOp(_ invocation: Invocation, _ node: isolated NodeLoop) async throws -> Document {
+        let body = invocation.body
+        let isLong = body.byteCount > ClientMessage.bytesAtOnce
+        let conditions = isLong ? await LargeMessages.apart { filter(in: body) } : filter(in: body)
         let idleConnections = invocation.body["$all"]?.isTruthy == true
         let own = node.heldAccount(on: invocation.connection).flatMap {
             invocation.body["$ownOps"]?.isTruthy == true ? [$0.name].value(.user) : nil
@@ -60,7 +67,7 @@ enum OperationCommands {
                 operations.append(operation)
             }
         }
-        let matched = try await node.router?.matching(conditions.finish(), among: operations) ?? []
+        let matched = try await node.router?.matching(conditions, among: operations) ?? []
         return ["inprog": .array(BSONArray(matched.map(Value.document))), "ok": .double(1)]
     }
 }

@@ -151,21 +151,17 @@ extension NodeLoop {
 extension ClientRequest {
     /// Looks at the arguments that every command takes, and at the fields and types of those that this one takes.
     func check(as command: Command) throws(QueryError) -> GenericArguments {
-        if body.byteCount > Self.nameBytesMax { try checkNames() }
+        if body.byteCount > Namespace.handledBytesMax { try checkNames() }
         let generic = try GenericArguments(body)
         try generic.checkStability(of: name, isStable: command.specification.traits.contains(.stable), body)
         try command.fields.check(body, sequences, of: command.name, isStrict: generic.isStrict)
         return generic
     }
 
-    private static let nameBytesMax = 64 << 10
-
-    /// A name is copied, hashed and quoted on the loop, so one that is far too long does not get there.
     private func checkNames() throws(QueryError) {
         let own = command?.isRouted == true ? body.first?.value : nil
         for name in [own, body["$db"], body["collection"], body["viewOn"], body["to"]] {
-            guard let count = name?.asString?.utf8.count, count > Self.nameBytesMax else { continue }
-            throw QueryError(.invalidNamespace, "Invalid namespace specified: a name of \(count) bytes")
+            try Namespace.checkLength(name?.asString?.utf8.count ?? 0)
         }
     }
 

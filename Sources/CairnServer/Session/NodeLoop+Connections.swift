@@ -217,7 +217,7 @@ extension NodeLoop {
             noteLongAnswer(of: size, to: request)
             reply = await run(request, withRoomFor: size, since: now, on: connection, reserved: &reserved)
         }
-        if let reply {
+        if let reply = reply.map(Self.withinMessage) {
             sessions.traffic.note(reply, request.command?.specification.tally ?? .none)
             // A connection may have ended while it was answered.
             if connection.isClosed {
@@ -230,6 +230,16 @@ extension NodeLoop {
         }
         if reserved > 0 { shared.connectionCount.unsent.add(-reserved) }
         conclude(connection)
+    }
+
+    /// An error in the place of an answer at which a driver would break off its connection. No batch is that long.
+    private static func withinMessage(_ reply: Document) -> Document {
+        // The header and the cluster's time come on top.
+        guard reply.byteCount > WireLimits.messageBytesMax - 1_024 else { return reply }
+        return Router.errorReply(
+            QueryError(
+                .bsonObjectTooLarge,
+                "the command has run, but its answer of \(reply.byteCount) bytes does not fit into a message"))
     }
 
     /// The message has been seen to: it is the next one's turn.

@@ -37,6 +37,14 @@ public struct Namespace: Hashable, Sendable, CustomStringConvertible {
     /// Zero, slash, backslash, dot, space, quotation mark, dollar.
     private static let forbidden: [UInt8] = [0, 0x2F, 0x5C, 0x2E, 0x20, 0x22, 0x24]
 
+    /// Bytes of a name beyond which it is refused before it comes to a loop, to be copied, hashed and quoted there.
+    package static let handledBytesMax = 64 << 10
+
+    package static func checkLength(_ byteCount: Int) throws(QueryError) {
+        guard byteCount > handledBytesMax else { return }
+        throw QueryError(.invalidNamespace, "Invalid namespace specified: a name of \(byteCount) bytes")
+    }
+
     package static func check(database: String) throws(QueryError) {
         guard !database.isEmpty, database.utf8.count < 64, !database.utf8.contains(where: forbidden.contains) else {
             throw QueryError(.invalidNamespace, "Invalid database name: '\(database)'")

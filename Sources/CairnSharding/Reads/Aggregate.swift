@@ -95,6 +95,7 @@ extension Router {
         return try await hereOrApart(reading: stages.byteCount, context) { () throws(QueryError) in
             let pipeline = try Pipeline(parsing: stages, context: environment, allowsInternal: merge != nil)
             try pipeline.checkCollation()
+            for name in pipeline.foreignCollections { try Namespace.checkLength(name.utf8.count) }
             return pipeline
         }
     }
