@@ -12,8 +12,9 @@ struct DeliberateDefectsInNodes {
         .applyAgainAfterRestart, .answerBeforeCommit, .repeatRetriedWrite, .keepSessionsInMemory, .leaveOldIndexEntries,
     ]
 
+    /// Stale ones cost minutes. The table that the tests print has the present ones.
     private static let known: [String: UInt64] = [
-        "voteWithoutPersisting": 37, "acknowledgeUnsyncedAppend": 23, "purgeBeyondDurable": 52, "shareWhileBehind": 201,
+        "voteWithoutPersisting": 37, "acknowledgeUnsyncedAppend": 339, "purgeBeyondDurable": 26, "shareWhileBehind": 54,
     ]
 
     @Test(arguments: DefectHunt.chosen(from: defects)) func isFound(defect: Defect) {
