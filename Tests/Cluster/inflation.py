@@ -165,7 +165,7 @@ def cases():
 
 
 def addressed(command, database):
-    """With the fields that a driver would add, without decoding the command."""
+    """With its database and a time limit, without decoding the command."""
     elements = bson.encode(command)[4:-1]
     if elements[1 : elements.index(0)].decode() in ADMIN_COMMANDS:
         database = "admin"

@@ -1,4 +1,4 @@
-"""Whichever part of a command is megabytes long, a node answers and serves others.
+"""Whichever part of a command is a megabyte long, a node answers and holds no loop.
 
 CAIRN_FULL=1 sends all such commands, else a sample goes that changes with the seeds.
 """

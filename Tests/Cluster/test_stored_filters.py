@@ -89,3 +89,20 @@ def test_F11_a_costly_filter_of_the_profiler_matches_nothing(shared_cluster, db)
             assert len(list(here.system.profile.find({"op": "insert"}))) == count
     finally:
         here.command("profile", 0, filter="unset")
+
+
+def test_long_filters_hold_after_all_nodes_were_killed(cluster):
+    db = cluster.client().killed
+    listed = {"$in": list(range(1, 20_000))}
+    db.create_collection("c", validator={"k": listed}, placement="single")
+    db.c.create_index("k", partialFilterExpression={"a": listed}, unique=True)
+    db.c.insert_one({"a": 1, "k": 1})
+    for node in (1, 2, 3):
+        cluster.run("kill", node)
+    cluster.mend()
+    again = cluster.client()[db.name].c
+    assert again.delete_one({"a": 1, "k": 1}).deleted_count == 1
+    assert refusal(again, {"k": 0})["operatorName"] == "$in"
+    again.insert_many([{"a": 1, "k": 1}, {"a": 0, "k": 1}])
+    with pytest.raises(WriteError, match="duplicate key"):
+        again.insert_one({"a": 2, "k": 1})
