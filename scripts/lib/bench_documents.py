@@ -24,6 +24,7 @@ from pymongo import MongoClient, WriteConcern
 from demo import documents_of
 from peers import Cairn, PostgreSQL, settled_bytes_written
 from report import geomean, machine, print_json, print_table
+from verdict import print_verdicts
 
 BATCH = 1000
 LOADERS = 4
@@ -262,9 +263,11 @@ def main():
         postgres = PostgreSQLSide(given.root, folder)
         started = [cluster, postgres]
         peers = {whole: postgres, spread: postgres}
-    found = {}
+    found, samples = {}, {}
 
-    def note(row, unit, system, value):
+    def note(row, unit, system, *values):
+        samples.setdefault((row, system), []).extend(values)
+        value = statistics.mean(values)
         found.setdefault((row, unit), {}).setdefault(system.name, []).append(value)
         print(f"round {round_number + 1}: {system.name}, {row}: {value:,.1f} {unit}", file=sys.stderr)
 
@@ -282,7 +285,7 @@ def main():
                 rates[system].append(system.ask(number, question, TURN_SECONDS))
         for system in systems:
             note(f"{question.name}, {question.clients} client{'s' if question.clients > 1 else ''}", "op/s", system,
-                 statistics.mean(rates[system]))
+                 *rates[system])
 
     def scan(system):
         system.load("small", small, [])
@@ -326,7 +329,7 @@ def main():
             parent.rmdir()
 
     stolen_share = stolen.share()
-    rows = []
+    rows, pairs = [], {}
     for system in (whole, spread):
         for (row, unit), values in found.items():
             theirs = peers[system].name
@@ -337,6 +340,7 @@ def main():
                          "peer": round(statistics.median(values[theirs]), 1),
                          "ratio": round(statistics.median(ratios), 3),
                          "lowest": round(min(ratios), 3), "highest": round(max(ratios), 3)})
+            pairs[rows[-1]["row"]] = [a / b for a, b in zip(samples[row, system], samples[row, peers[system]])]
     if given.before:
         print("\nBeside another build of Cairn, which takes PostgreSQL's place in what follows.")
     print(f"\n{machine()}; three nodes each on one disk, every write on a majority's disks; {len(flights):,} flights as documents")
@@ -352,6 +356,8 @@ def main():
     print_table(table, words=2)
     mean = geomean(row["ratio"] for row in rows)
     print(f"\ngeometric mean {mean:.2f}, lowest ratio {min(row['ratio'] for row in rows):.2f}\n")
+    if given.before:
+        print_verdicts(pairs)
     print_json("documents", rows, mean)
 
 

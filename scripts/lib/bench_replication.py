@@ -14,6 +14,7 @@ import time
 
 from peers import VALUE_BYTES, Cairn, Etcd, bytes_written, cpu_seconds, settled_bytes_written
 from report import geomean, machine, print_json, print_table
+from verdict import print_verdicts
 
 # What is measured, and by how many clients. Cairn's documents are in one Raft group, as all of etcd's are, and requests are sent
 # once to its leader, as h2load sends them to etcd's. Those that are spread go through the client library, which finds each one's
@@ -117,7 +118,7 @@ def main():
         with contextlib.suppress(OSError):
             parent.rmdir()
 
-    rows = []
+    rows, pairs = [], {}
     for (workload, clients, name), values in found.items():
         unit, more_is_better = FIGURES[name]
         ours, theirs = values["cairn"], values[peer.name]
@@ -126,6 +127,7 @@ def main():
                      "ours": round(statistics.median(ours), 3), "peer": round(statistics.median(theirs), 3), "unit": unit,
                      "ratio": round(statistics.median(ratios), 3), "lowest": round(min(ratios), 3),
                      "highest": round(max(ratios), 3)})
+        pairs[rows[-1]["row"]] = ratios
     ours, theirs = (written[name] / user[name] for name in ("cairn", peer.name))
     rows.append({"row": "bytes written to disk per byte of user data", "ours": round(ours, 3), "peer": round(theirs, 3),
                  "unit": "B/B", "ratio": round(theirs / ours, 3), "lowest": round(theirs / ours, 3),
@@ -150,6 +152,8 @@ def main():
     print_table(table, words=2)
     mean = geomean(row["ratio"] for row in rows if row["unit"] == "op/s")
     print(f"\ngeometric mean of the throughputs {mean:.2f}, lowest ratio {min(row['ratio'] for row in rows):.2f}\n")
+    if given.before:
+        print_verdicts(pairs)
     print_json("replication", rows, mean)
 
 

@@ -11,6 +11,7 @@ import subprocess
 import sys
 
 from report import geomean, machine, print_json, print_table
+from verdict import print_verdicts
 
 WRITE_RATE = 10_000_000
 KEY_BYTES = 16
@@ -153,11 +154,12 @@ def main():
 
     print(f"{machine()}; medians of {rounds}; settings of db_bench: snappy, 10-bit bloom filter, 4 KiB blocks, 64 MiB write")
     print("buffer, 128 MiB cache, two background jobs; readwhilewriting beside 10 MB/s of writes\n")
-    rows = []
+    rows, pairs = [], {}
     for (size, row), figures in results.items():
         better = (lambda a, b: b / a) if unit(row) != "op/s" else (lambda a, b: a / b)
         median = {name: statistics.median(values) for name, values in figures.items()}
-        ratio = statistics.median(better(a, b) for a, b in zip(figures["cairn"], figures["peer"]))
+        ratios = pairs[f"{size}: {row}"] = [better(a, b) for a, b in zip(figures["cairn"], figures["peer"])]
+        ratio = statistics.median(ratios)
         cipher = statistics.median(better(a, b) for a, b in zip(figures["encrypted"], figures["cairn"]))
         rows.append({"row": f"{size}: {row}", "ours": median["cairn"], "peer": median["peer"], "unit": unit(row),
                      "ratio": round(ratio, 3), "encrypted": median["encrypted"], "encryptedRatio": round(cipher, 3)})
@@ -171,6 +173,8 @@ def main():
     mean = geomean(speeds)
     print(f"\ngeometric mean of the speeds {mean:.2f}, lowest ratio {min(row['ratio'] for row in rows):.2f}, "
           f"encryption's lowest {min(row['encryptedRatio'] for row in rows):.2f}\n")
+    if arguments.before:
+        print_verdicts(pairs)
     print_json("storage", rows, mean)
 
 

@@ -13,6 +13,7 @@ import tempfile
 
 from peers import Cairn, Etcd, PostgreSQL, cpu_seconds
 from report import machine
+from verdict import print_verdicts
 
 
 def measure(system, workload, connections, seconds, beside_a_build):
@@ -103,6 +104,10 @@ def main():
     if given.before:
         print("\nthe nodes' processor time for each document in microseconds; above 1 this build takes less\n")
         result["processor"] = table(found, names, "processor", more_is_better=False)
+        print_verdicts({
+            f"{workload} {connections}": [
+                ours["rate"] / theirs["rate"] for ours, theirs in zip(measured["cairn"], measured["before"])]
+            for (workload, connections), measured in found.items()})
     if given.json:
         print(json.dumps(result))
 
