@@ -196,10 +196,23 @@ final class TableReader: Sendable {
                 merged.noteCached()
                 return block
             }
+            if handle.byteCount > RightOfWay.pieceBytes, let way = merged.rightOfWay {
+                return try readLongBlock(handle, behind: way)
+            }
         case .none: break
         }
         var reads: UInt64 = 0
         return try readBlock(handle, fillsCache: fillsCache, mode: mode, &reads)
+    }
+
+    private func readLongBlock(
+        _ handle: BlockHandle, behind way: RightOfWay
+    ) throws(StorageError) -> ArraySlice<UInt8> {
+        guard handle.ends(by: indexOffset) else { throw malformed(indexOffset) }
+        return try mappingFileErrors { () throws(FileError) in
+            let stored = try way.read(Int(handle.byteCount), at: handle.offset, from: file)
+            return try codec.decode(stored[...], fileID: fileID, offset: handle.offset, path: path)
+        }
     }
 
     private func readBlock(
