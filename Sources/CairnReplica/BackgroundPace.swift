@@ -11,11 +11,16 @@ public final class BackgroundPace {
     /// Clients are at work when one has asked within this time.
     private static let clientNanoseconds: UInt64 = 20_000_000
     private static let pauseNanosecondsMax: UInt64 = 500_000_000
+    /// For so long after clients had no processor to spare, none counts as idle. Their load comes in waves, and the
+    /// next one would meet the work at full speed until the owner looks again.
+    private static let busyMemoryNanoseconds: UInt64 = 5_000_000_000
     /// Steps that wait; one more is taken at once, like any other request.
     static let waitingMax = 100
 
     /// Whether the machine has processors that nobody uses, as far as the owner knows.
     public var hasIdleProcessors = true
+    private var lookedAt: UInt64 = 0
+    private var busyUntil: UInt64 = 0
     /// When a client's request was evaluated last.
     private var clientAt: UInt64 = 0
     /// When the next step may be taken while there are clients.
@@ -28,6 +33,13 @@ public final class BackgroundPace {
     public init() {}
 
     func noteClient(at now: UInt64) { clientAt = now }
+
+    /// Sets ``hasIdleProcessors`` by what the owner has seen since its last look.
+    package func noteProcessors(wereIdle: Bool, at now: UInt64) {
+        if !wereIdle, clientAt > lookedAt { busyUntil = now &+ Self.busyMemoryNanoseconds }
+        lookedAt = now
+        hasIdleProcessors = wereIdle && now >= busyUntil
+    }
 
     /// Notes what a step took of the loop, or a part of one.
     ///

@@ -54,6 +54,18 @@ import Testing
         #expect(clock.nanoseconds == ended + 3_000_000)
     }
 
+    @Test(arguments: [true, false])
+    func F06_aLullBetweenWavesOfClientsIsNoIdleProcessor(hasClients: Bool) {
+        func look(wereIdle: Bool) -> Bool {
+            clock.advance(nanoseconds: 1_000_000_000)
+            if hasClients { pace.noteClient(at: clock.nanoseconds) }
+            pace.noteProcessors(wereIdle: wereIdle, at: clock.nanoseconds)
+            return pace.hasIdleProcessors
+        }
+        let seen = [true, false, true, true, true, true, true].map(look)
+        #expect(seen == [true, false] + Array(repeating: !hasClients, count: 4) + [true])
+    }
+
     @Test func whatFollowsAStepAtOnceWaitsAgain() {
         pace.noteClient(at: clock.nanoseconds)
         step()

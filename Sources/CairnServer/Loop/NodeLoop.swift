@@ -210,8 +210,8 @@ actor NodeLoop {
         if shared.users.mode == .require { dismissStrangers() }
         let hasIdleProcessors = clock.lookForIdleCores()
         host?.hasIdleProcessors = hasIdleProcessors
-        storage?.spareProcessors.areThere = hasIdleProcessors
-        replicas.backgroundPace.hasIdleProcessors = hasIdleProcessors
+        replicas.backgroundPace.noteProcessors(wereIdle: hasIdleProcessors, at: clock.nanoseconds)
+        storage?.spareProcessors.areThere = replicas.backgroundPace.hasIdleProcessors
         router?.tick()
         followLevel()
         replicas.everySecond()
