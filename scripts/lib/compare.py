@@ -80,8 +80,9 @@ def main():
         for system in systems:
             print(f"starting {system.name} ...", file=sys.stderr)
             system.start()
-        for round_number in range(given.rounds):
-            for workload in given.workloads.split(","):
+        # All rounds of a workload come together: single inserts would else meet the compactions of the last bulk.
+        for workload in given.workloads.split(","):
+            for round_number in range(given.rounds):
                 for connections in map(int, given.connections.split(",")):
                     # Whoever comes second finds what the first one left to the disk, so they take turns.
                     for system in systems if round_number % 2 == 0 else reversed(systems):
