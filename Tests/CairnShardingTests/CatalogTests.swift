@@ -256,7 +256,7 @@ extension TestCluster {
     func resumeCatalogWork() async throws {
         var done = false
         let router = routers[0]
-        Task { @MainActor in
+        routerTask {
             await router.resumeCatalogWork()
             done = true
         }

@@ -358,7 +358,7 @@ struct CollectionCopyTests {
             cluster.clock.schedule(afterNanoseconds: 5_000_000_000) {
                 MainActor.assumeIsolated {
                     looked += 1
-                    Task { @MainActor in await other.resumeCatalogWork() }
+                    routerTask { await other.resumeCatalogWork() }
                     if looked < 30 { lookAfter() }
                 }
             }

@@ -161,7 +161,7 @@ struct FaultTests {
         cluster.delays = { request, _ in
             guard [.findAndModify, .update, .delete].contains(request.operation) else { return nil }
             cluster.delays = { _, _ in nil }
-            Task { @MainActor in
+            routerTask {
                 let insert: Document = ["insert": "a", "documents": [["_id": early, "x": 1]]]
                 let documents = kind == "upsert" ? nil : insert
                 for (body, session) in [(documents, nil), (command, Self.session)] as [(Document?, SessionStamp?)] {
@@ -202,7 +202,7 @@ struct FaultTests {
         cluster.losesAnswer = { request, _ in
             guard request.operation == .insert else { return false }
             cluster.losesAnswer = { _, _ in false }
-            Task { @MainActor in
+            routerTask {
                 let index: Document = ["key": ["x": 1], "name": "x"]
                 let body: Document = ["createIndexes": "a", "indexes": .array([.document(index)])]
                 let command = ClientCommand(name: "createIndexes", database: "test", body: body)

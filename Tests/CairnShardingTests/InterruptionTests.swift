@@ -22,7 +22,7 @@ import Testing
         cluster.delays = { request, _ in request.operation == operation ? 1_000_000_000_000 : nil }
         let router = cluster.routers[0]
         var reply: Document?
-        let task = Task { @MainActor in
+        let task = routerTask {
             reply = await router.run(
                 ClientCommand(name: body.first!.name.string, database: "test", body: body))
         }
@@ -60,7 +60,7 @@ import Testing
         group.commits = false
         var reply: Document?
         let router = cluster.routers[0]
-        let task = Task { @MainActor in
+        let task = routerTask {
             reply = await router.run(
                 ClientCommand(
                     name: "update", database: "test",

@@ -25,7 +25,7 @@ import Testing
             let id = request.documents[1]["q"]?.asDocument?["_id"]?.int64Exactly
             let all = (1...6).flatMap { cluster.group($0).replica.database.descriptors }
             let name = all.first { Int64($0.id.rawValue) == id }?.name ?? ""
-            Task { @MainActor in
+            routerTask {
                 wasDropped = await cluster.routers[1].run(ClientCommand(test: ["drop": .text(name)]))["ok"] == 1
             }
             return 1_000_000_000

@@ -116,7 +116,7 @@ struct SpreadingTests {
         }
         var outcome = Document()
         _ = try await cluster.runTogether([]) {
-            let clients = cluster.routers.map { router in Task { @MainActor in await changeAll(router) } }
+            let clients = cluster.routers.map { router in routerTask { await changeAll(router) } }
             outcome = await cluster.spread(cause)
             isSpread = true
             for client in clients { await client.value }

@@ -149,7 +149,7 @@ final class TestCluster: GroupGateway {
         var replies: [Document?] = Array(repeating: nil, count: commands.count)
         var isWorkDone = work == nil
         if let work {
-            Task { @MainActor in
+            routerTask {
                 await work()
                 isWorkDone = true
             }
@@ -160,10 +160,10 @@ final class TestCluster: GroupGateway {
             let isBegun = router.begin(command) { outcome in
                 switch outcome {
                 case .reply(let reply): replies[index] = reply
-                case .startOver(let again): Task { @MainActor in replies[index] = await router.run(again) }
+                case .startOver(let again): routerTask { replies[index] = await router.run(again) }
                 }
             }
-            if isBegun { commandsBegun += 1 } else { Task { @MainActor in replies[index] = await router.run(command) } }
+            if isBegun { commandsBegun += 1 } else { routerTask { replies[index] = await router.run(command) } }
         }
         try await turn(commands.map(\.name)) { isWorkDone && !replies.contains { $0 == nil } }
         return replies.map { $0! }
@@ -173,7 +173,7 @@ final class TestCluster: GroupGateway {
     func changeLayout(_ change: LayoutChange, router: Int = 0) async throws -> ClusterLayout {
         var changed: Result<ClusterLayout, QueryError>?
         let (router, deadline) = (routers[router], clock.nanoseconds + 10_000_000_000)
-        Task { @MainActor in
+        routerTask {
             do throws(QueryError) {
                 changed = .success(try await router.changeLayout(change, deadline: deadline))
             } catch {
