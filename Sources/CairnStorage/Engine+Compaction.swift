@@ -189,7 +189,7 @@ extension Engine {
             return
         }
         let plan = try mergePlan(of: compaction, retained)
-        let blocks = MergedBlocks(rightOfWay: options.rightOfWay)
+        let blocks = MergedBlocks(pace: makePace(for: .compaction))
         var children: [InternalIterator] = []
         for (level, tables) in Dictionary(grouping: plan.merged, by: \.level).sorted(by: { $0.key < $1.key }) {
             let tables = tables.map(\.table)

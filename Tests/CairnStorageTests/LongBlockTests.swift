@@ -14,7 +14,7 @@ struct LongBlockTests {
 
     init() throws {
         var random = SeededGenerator(seed: 2)
-        let value = random.bytes(2 * RightOfWay.pieceBytes + 77)
+        let value = random.bytes(2 * WritePace.pieceBytes + 77)
         try disk.createDirectory("/d")
         var builder = try TableBuilder(
             number: 1, level: 0, directory: "/d", path: "/d/table", fileSystem: disk, options: EngineOptions())
@@ -23,10 +23,11 @@ struct LongBlockTests {
         self.value = value
     }
 
-    private func merged() throws -> [UInt8] {
+    private func merged(urgency: Double = 0, rest: @escaping (Double) -> Void = { _ in }) throws -> [UInt8] {
         let reader = try TableReader(
             table, path: "/d/table", fileSystem: disk, cache: BlockCache(capacityBytes: 1 << 20))
-        let iterator = reader.makeIterator(.merging(MergedBlocks(rightOfWay: way)))
+        let pace = WritePace(share: 0.1, rightOfWay: way, processorShare: { 0.25 }, urgency: { urgency }, rest: rest)
+        let iterator = reader.makeIterator(.merging(MergedBlocks(pace: pace)))
         try iterator.seekToFirst()
         return Array(iterator.value())
     }
@@ -37,6 +38,13 @@ struct LongBlockTests {
         let waited = try ContinuousClock().measure { isWhole = try merged() == value }
         #expect(isWhole)
         #expect(waited >= .seconds(3 * RightOfWay.patienceSeconds * 0.9))
+    }
+
+    @Test(arguments: [(0.0, 3), (1.0, 0)])
+    func aPauseFollowsEachPieceUnlessWritersWait(urgency: Double, expected: Int) throws {
+        var pauses = 0
+        let isWhole = try merged(urgency: urgency) { _ in pauses += 1 } == value
+        #expect(isWhole && pauses == expected)
     }
 
     @Test func damageInALaterPieceIsFound() throws {

@@ -1,3 +1,4 @@
+import CairnFiles
 import Synchronization
 
 /// Whether the machine has processors that nobody uses, as far as the owner of some engines has told them.
@@ -23,6 +24,9 @@ public final class SpareProcessors: Sendable {
 /// low priority is not enough: to the kernel that counts among the threads of one session, and not towards other
 /// programs.
 struct WritePace {
+    /// So much is read at once.
+    static let pieceBytes = 1 << 20
+
     /// Of the disk's time, above 0 and up to 1.
     private let share: Double
     /// Of a processor's time, likewise.
@@ -55,6 +59,22 @@ struct WritePace {
         if pause > 0 { rest(pause) }
         rightOfWay?.giveWay()
         lastEnd = ContinuousClock.now
+    }
+
+    /// Reads a long block in pieces, each of which counts like a write. A compaction takes one block from each of its
+    /// tables before it writes anything, and with large documents that is more than a hundred megabytes.
+    func read(_ count: Int, at offset: UInt64, from file: any ReadableFile) throws(FileError) -> [UInt8] {
+        var bytes: [UInt8] = []
+        bytes.reserveCapacity(count)
+        var pace = self
+        while bytes.count < count {
+            let start = ContinuousClock.now
+            let piece = try file.read(
+                at: offset + UInt64(bytes.count), count: min(Self.pieceBytes, count - bytes.count))
+            pace.wrote(since: start)
+            bytes += piece
+        }
+        return bytes
     }
 
     /// How long to wait after a write of `writing` seconds, whose bytes took `making` seconds to make.

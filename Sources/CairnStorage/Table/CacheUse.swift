@@ -15,10 +15,10 @@ final class MergedBlocks {
     /// Blocks that came out of the cache and have no successor there yet. A merge reads ahead, one block of each table, so that several may
     /// come before the first that it writes.
     private var cached = 0
-    /// Goes ahead of the long blocks that come from the disk.
-    let rightOfWay: RightOfWay?
+    /// For the long blocks that come from the disk.
+    let pace: WritePace?
 
-    init(rightOfWay: RightOfWay? = nil) { self.rightOfWay = rightOfWay }
+    init(pace: WritePace? = nil) { self.pace = pace }
 
     func noteCached() { cached += 1 }
 

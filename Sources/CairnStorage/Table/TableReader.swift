@@ -196,8 +196,8 @@ final class TableReader: Sendable {
                 merged.noteCached()
                 return block
             }
-            if handle.byteCount > RightOfWay.pieceBytes, let way = merged.rightOfWay {
-                return try readLongBlock(handle, behind: way)
+            if handle.byteCount > WritePace.pieceBytes, let pace = merged.pace {
+                return try readLongBlock(handle, at: pace)
             }
         case .none: break
         }
@@ -205,12 +205,10 @@ final class TableReader: Sendable {
         return try readBlock(handle, fillsCache: fillsCache, mode: mode, &reads)
     }
 
-    private func readLongBlock(
-        _ handle: BlockHandle, behind way: RightOfWay
-    ) throws(StorageError) -> ArraySlice<UInt8> {
+    private func readLongBlock(_ handle: BlockHandle, at pace: WritePace) throws(StorageError) -> ArraySlice<UInt8> {
         guard handle.ends(by: indexOffset) else { throw malformed(indexOffset) }
         return try mappingFileErrors { () throws(FileError) in
-            let stored = try way.read(Int(handle.byteCount), at: handle.offset, from: file)
+            let stored = try pace.read(Int(handle.byteCount), at: handle.offset, from: file)
             return try codec.decode(stored[...], fileID: fileID, offset: handle.offset, path: path)
         }
     }
