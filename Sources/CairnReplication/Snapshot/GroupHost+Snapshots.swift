@@ -36,12 +36,12 @@ extension GroupHost {
     }
 
     func tickSnapshots(elapsed: UInt64) {
-        // A tenth of a second's worth may be saved up, so that a late tick does not slow the stream down.
+        // A chunk and a tenth of a second's worth may be saved up, so that a late tick does not slow the stream down.
         let seconds = Double(min(elapsed, 1_000_000_000)) / 1_000_000_000
         if !hasIdleProcessors { snapshotsAreSlowUntil = now + Self.busyMemory }
         let speed = snapshotSpeed
         snapshotBudget = min(
-            snapshotBudget + UInt64(Double(speed) * seconds), max(speed / 10, UInt64(options.snapshotChunkBytes)))
+            snapshotBudget + UInt64(Double(speed) * seconds), speed / 10 + UInt64(options.snapshotChunkBytes))
         for replica in active where replica.failure == nil {
             if !replica.comingSnapshots.isEmpty { beginFlushedSnapshots(of: replica) }
             if !replica.senders.isEmpty { tickSenders(of: replica) }
@@ -69,7 +69,18 @@ extension GroupHost {
         }
         // A snapshot that comes too late is followed by the next one, which costs more than any haste.
         if isUrgent { return options.snapshotBytesPerSecond * 4 }
-        return now >= snapshotsAreSlowUntil ? options.snapshotBytesPerSecond : options.snapshotBytesPerSecond / 8
+        guard now < snapshotsAreSlowUntil else { return options.snapshotBytesPerSecond }
+        let isRepair = active.contains { !$0.senders.isEmpty && lacksVoter($0) }
+        return options.snapshotBytesPerSecond / (isRepair ? 8 : 16)
+    }
+
+    /// Whether a group that is led here has fewer voters at work than it should, and so would survive fewer losses.
+    private func lacksVoter(_ replica: Replica) -> Bool {
+        let status = replica.core.status
+        let followers = status.peers.count {
+            status.configuration.isVoter($0.node) && $0.isActive && replica.refills[$0.node] == nil
+        }
+        return 1 + followers < (replica.wantedVoters ?? status.configuration.voters).count
     }
 
     func endSnapshots(of replica: Replica) {

@@ -29,6 +29,7 @@ final class SnapshotSender {
     private var checksBegun = 0
     /// With more that are not done the transfer waits, or it would be silent for too long at its end.
     private static let pendingChecksMax = 4
+    private static let crumbsOfChunk = 64
     private let options: GroupHostOptions
     private var sent: UInt64 = 0
     private var begun = false
@@ -111,11 +112,16 @@ final class SnapshotSender {
         checkReceivedTables()
         let pending = try checks.pending()
         guard pending <= Self.pendingChecksMax else { return }
-        while budget > 0, sent < totalBytes, sent - acknowledged < options.snapshotWindowBytes {
+        while sent < totalBytes, sent - acknowledged < options.snapshotWindowBytes {
             let file = fileIndex(at: sent)
             guard file < tableCount || (checksBegun == tableCount && pending == 0) else { return }
             let offset = sent - starts[file]
-            let count = Int(min(UInt64(options.snapshotChunkBytes), files[file].byteCount - offset))
+            var count = Int(min(UInt64(options.snapshotChunkBytes), files[file].byteCount - offset))
+            if budget < count {
+                // Other groups may take all of it for hours. A crumb now and then keeps both sides from giving up.
+                guard isSilent, lastSent < now else { return }
+                count = min(count, max(1, options.snapshotChunkBytes / Self.crumbsOfChunk))
+            }
             let bytes = try handle(file).read(at: offset, count: count)
             send(
                 .chunk(
