@@ -120,10 +120,11 @@ extension GroupHost {
         let role: ReplicaRole =
             change.role == .leader ? .leader(term: change.term) : .follower(leader: change.leader)
         guard role != replica.role else { return }
+        // A new leader may not have heard yet that it is the preferred one, and must not give the office back at once.
+        replica.preferredReadySince = nil
         if replica.role.isLeader {
             if change.role != .leader, change.leader == nil { noteResignation() }
             endSnapshotSenders(of: replica)
-            replica.preferredReadySince = nil
             let reads = replica.reads
             replica.reads = []
             for read in reads { read.completion(.failure(.notLeader(leader: change.leader))) }

@@ -130,7 +130,8 @@ extension GroupHost {
         let patience = replica.stateMachine.hasUnreplicatedWork ? Self.unreplicatedWorkNanoseconds : 0
         guard now >= since + options.preferredLeaderNanoseconds + patience else { return }
         replica.preferredReadySince = nil
-        replica.nextTransferAttempt = now + 4 * options.preferredLeaderNanoseconds
+        replica.nextTransferAttempt = now + replica.handoverPause * options.preferredLeaderNanoseconds
+        replica.handoverPause = min(replica.handoverPause + 1, Replica.handoverPauseMax)
         if (try? replica.core.transferLeadership(to: preferred)) != nil { markDirty(replica) }
     }
 

@@ -83,7 +83,11 @@ extension GroupHost {
             watchDamage(of: replica)
             replica.core.tick(now: now)
             purge(replica)
-            if replica.role.isLeader, !isLogStalled, !isShuttingDown { align(replica) }
+            if replica.role.isLeader, !isLogStalled, !isShuttingDown {
+                align(replica)
+                // The preferred leader may have come back between the last look and the silence.
+                if owesOffice(replica) { keepAwake(replica) }
+            }
             if replica.hasReady { markDirty(replica) }
         }
     }
@@ -93,6 +97,17 @@ extension GroupHost {
         if isShuttingDown || isLogStalled || space.state != .ample { return true }
         if replica.owesSnapshot { return true }
         if replica.mayBeMisplaced, replica.wantedVoters != nil { return true }
+        return owesOffice(replica)
+    }
+
+    /// Ends a leader's silence, and one that is about to begin, so that the next maintenance sees the group.
+    func keepAwake(_ replica: Replica) {
+        replica.core.staysAwake = true
+        replica.core.wake(now: now)
+        markDirty(replica)
+    }
+
+    private func owesOffice(_ replica: Replica) -> Bool {
         guard let preferred = replica.preferredLeader, preferred != node, !absentPeers.contains(preferred) else {
             return false
         }

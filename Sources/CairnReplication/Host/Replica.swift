@@ -62,6 +62,10 @@ final class Replica {
     /// Since when the preferred leader could take over, nil when it could not.
     var preferredReadySince: UInt64?
     var nextTransferAttempt: UInt64 = 0
+    /// The pause after the next handover to the preferred leader, in ``GroupHostOptions/preferredLeaderNanoseconds``.
+    /// One that fails has refused writes for a while, so it is short only at first, when somebody waits for a move.
+    var handoverPause = Replica.handoverPauseMax
+    static let handoverPauseMax: UInt64 = 4
 
     /// Whether the core has something to do. Asked through an exclusive access, which reads in place where a plain one
     /// would copy the core and count every reference in it.

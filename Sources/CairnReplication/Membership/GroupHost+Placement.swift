@@ -18,11 +18,8 @@ extension GroupHost {
             replica.preferredLeader = preferredLeader
             replica.preferredReadySince = now - min(now, options.preferredLeaderNanoseconds)
             replica.nextTransferAttempt = 0
-            // A quiet group is not looked after until something happens in it.
-            if replica.role.isLeader {
-                replica.core.wake(now: now)
-                markDirty(replica)
-            }
+            replica.handoverPause = 0
+            if replica.role.isLeader { keepAwake(replica) }
         }
         replica.mayBeMisplaced = true
     }
