@@ -65,7 +65,8 @@ def work(first):
             with lock:
                 if took > slowest[0]: slowest[:] = [took, what]
         i += 2
-        time.sleep(0.002)
+        # Often enough to meet every stall that counts; without a pause it would take a processor.
+        time.sleep(0.025)
 for first in (0, 1): threading.Thread(target=work, args=(first,), daemon=True).start()
 print("ready", flush=True)
 for line in sys.stdin:
@@ -456,15 +457,19 @@ def test_queries_that_nobody_ends_keep_no_other_long_one_from_its_end(db, hostil
 
 
 def test_E23_cursors_and_sessions_without_end(db, hostile):
-    """100,000 of each, asked for as fast as a socket takes them."""
+    """100,000 of each, asked for as fast as a socket takes them. The first fifth, which passes the limit, is over all
+    groups, and the rest over one, which costs far less."""
     codes = collections.Counter()
     with Connection(hostile.addresses[0]) as connection:
-        connection.ask({"insert": "few", "documents": [{}, {}]})
-        for _ in range(200):
+        assert connection.ask({"create": "near", "placement": "single"})["ok"]
+        for name in ("few", "near"):
+            connection.ask({"insert": name, "documents": [{}, {}]})
+        for name in ["few"] * 40 + ["near"] * 160:
             sessions = ({"id": bson.Binary(os.urandom(16), 4)} for _ in range(500))
-            connection.socket.sendall(b"".join(message(1, {"find": "few", "batchSize": 1, "lsid": id}) for id in sessions))
+            connection.socket.sendall(b"".join(message(1, {"find": name, "batchSize": 1, "lsid": id}) for id in sessions))
             codes.update(connection.answer()[1].get("codeName") for _ in range(500))
-        assert codes[None] >= 10_000 and len(codes) <= 2, codes
+        # The router has a limit, and so has the group.
+        assert codes[None] >= 10_000 and set(codes) <= {None, "TooManyLogicalSessions", "ExceededMemoryLimit"}, codes
         assert connection.ask({"serverStatus": 1})["metrics"]["cursor"]["open"]["total"] <= 10_000
         hostile.node(1).admin.command("killAllSessions", [])
         assert connection.ask({"find": "few", "batchSize": 1})["cursor"]["id"]

@@ -23,13 +23,21 @@ def blocks():
         yield f"echo-{size}", (seed.randbytes(min(size, 70_000)) * 20)[:size]
 
 
+def swift_tests():
+    """The program that scripts/test has built, if so: in another environment `swift test` compiles every manifest anew."""
+    if os.environ.get("CAIRN_SWIFT_TEST"):
+        program = pathlib.Path(os.environ["CAIRN_BINARY"]).with_name("cairnPackageTests.xctest")
+        return [program, "--testing-library", "swift-testing"]
+    return ["swift", "test", "--package-path", ROOT]
+
+
 def test_cairn_and_python_snappy_read_each_other(tmp_path):
     sent = dict(blocks())
     for name, block in sent.items():
         (tmp_path / f"{name}.raw").write_bytes(block)
         (tmp_path / f"{name}.python").write_bytes(snappy.compress(block))
     done = subprocess.run(
-        [*os.environ.get("CAIRN_SWIFT_TEST", "swift test").split(), "--package-path", ROOT, "--filter", "SnappyExchangeTests"],
+        [*swift_tests(), "--filter", "SnappyExchangeTests"],
         env={**os.environ, "CAIRN_SNAPPY_DIR": str(tmp_path)}, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
         timeout=1800)
     assert done.returncode == 0, done.stdout.decode(errors="replace")[-4000:]

@@ -57,6 +57,8 @@ class Suite:
         Returns: test -> the message that it failed with, or None. Those that were skipped are left out."""
         report = self.folder / "report.xml"
         report.unlink(missing_ok=True)
+        # What the suite's files share is compiled once.
+        environment = {"PYTHONDONTWRITEBYTECODE": "", **environment}
         done = subprocess.run(
             [*within, self.python, "-m", "pytest", "-q", "--maxfail=0",
              # A client that one test leaves open would fail the test in which the garbage collector finds it.

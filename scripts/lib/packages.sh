@@ -51,5 +51,10 @@ python_environment() {
     local folder=$1
     shift
     [ -x "$folder/bin/python" ] || python3 -m venv "$folder"
-    "$folder/bin/python" -m pip install -q --disable-pip-version-check "$@"
+    # pip takes seconds to find that it has nothing to do. Whatever is installed or removed changes the folder's time.
+    local packages=("$folder"/lib/python*/site-packages) note
+    note=$folder/installed-$(cksum <<<"$*" | cut -d ' ' -f 1)
+    [ ! "$note" -nt "${packages[0]}" ] || return 0
+    "$folder/bin/python" -m pip install -q --disable-pip-version-check "$@" || return
+    touch "$note" 2>/dev/null || true
 }
