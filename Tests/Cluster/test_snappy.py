@@ -24,9 +24,8 @@ def blocks():
 
 
 def swift_tests():
-    """The program that scripts/test has built, if so: in another environment `swift test` compiles every manifest anew."""
-    if os.environ.get("CAIRN_SWIFT_TEST"):
-        program = pathlib.Path(os.environ["CAIRN_BINARY"]).with_name("cairnPackageTests.xctest")
+    """Prefers the program that scripts/test has built: under pytest `swift test` compiles every manifest anew."""
+    if program := os.environ.get("CAIRN_SWIFT_TEST"):
         return [program, "--testing-library", "swift-testing"]
     return ["swift", "test", "--package-path", ROOT]
 
