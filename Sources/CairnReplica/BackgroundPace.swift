@@ -5,9 +5,12 @@ import DequeModule
 ///
 /// Whole collections are gone over while clients are at work: an index is filled, a copy is made. Each step is short,
 /// but one after the other they would have the loop to themselves for as long as that takes. So where clients ask for
-/// something too, a step of any group is followed by a pause several times as long: a third of that where a
+/// something too, a step of any group is followed by a pause several times as long: a shorter one where a
 /// processor is idle, for then what the step has others do, as logs and tables are written, is no loss to clients.
 public final class BackgroundPace {
+    /// How much longer than a step its pause is, where no processor is idle and where one is.
+    typealias PauseFactor = (busy: UInt64, idle: UInt64)
+
     /// Clients are at work when one has asked within this time.
     private static let clientNanoseconds: UInt64 = 20_000_000
     private static let pauseNanosecondsMax: UInt64 = 500_000_000
@@ -42,10 +45,8 @@ public final class BackgroundPace {
     }
 
     /// Notes what a step took of the loop, or a part of one.
-    ///
-    /// - Parameter pauseFactor: how much longer the pause is that follows, where no processor is idle.
-    func noteStep(from began: UInt64, to ended: UInt64, pauseFactor: UInt64) {
-        let factor = hasIdleProcessors ? pauseFactor / 3 : pauseFactor
+    func noteStep(from began: UInt64, to ended: UInt64, pauseFactor: PauseFactor) {
+        let factor = hasIdleProcessors ? pauseFactor.idle : pauseFactor.busy
         let next = max(nextStepAt, ended) &+ (ended &- began) &* factor
         nextStepAt = min(next, ended &+ Self.pauseNanosecondsMax)
     }

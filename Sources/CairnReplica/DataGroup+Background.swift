@@ -27,14 +27,14 @@ extension DataGroup {
 
 extension GroupRequest {
     /// Of one of many steps of something that nobody's next request waits for: how much longer than the step the pause
-    /// is that follows while clients are at work and no processor is idle. Nil for everything else.
+    /// is that follows while clients are at work. Nil for everything else.
     ///
     /// To evaluate a step is the smaller part of what it costs: its entry goes to the log, to the other nodes, and into
     /// tables everywhere.
-    var pauseFactorInBackground: UInt64? {
+    var pauseFactorInBackground: BackgroundPace.PauseFactor? {
         switch operation {
-        case .buildIndex: 18
-        case .insert, .adopt: documents.count > 1 && WriteBody(body).makesWay == true ? 60 : nil
+        case .buildIndex: (busy: 30, idle: 6)
+        case .insert, .adopt: documents.count > 1 && WriteBody(body).makesWay == true ? (busy: 60, idle: 20) : nil
         default: nil
         }
     }

@@ -14,7 +14,7 @@ import Testing
     private func step() {
         let began = clock.nanoseconds
         clock.advance(nanoseconds: 1_000_000)
-        pace.noteStep(from: began, to: clock.nanoseconds, pauseFactor: 10)
+        pace.noteStep(from: began, to: clock.nanoseconds, pauseFactor: (busy: 10, idle: 3))
     }
 
     @Test func withoutClientsNothingWaits() {
@@ -44,7 +44,7 @@ import Testing
         #expect(taken == [11_000_000, 22_000_000])
     }
 
-    @Test func thePauseIsAThirdAsLongWhereAProcessorIsIdle() {
+    @Test func thePauseIsShorterWhereAProcessorIsIdle() {
         pace.hasIdleProcessors = true
         pace.noteClient(at: clock.nanoseconds)
         step()
@@ -92,7 +92,7 @@ import Testing
         pace.noteClient(at: clock.nanoseconds)
         let began = clock.nanoseconds
         clock.advance(nanoseconds: 400_000_000)
-        pace.noteStep(from: began, to: clock.nanoseconds, pauseFactor: 10)
+        pace.noteStep(from: began, to: clock.nanoseconds, pauseFactor: (busy: 10, idle: 3))
         let ended = clock.nanoseconds
         pace.noteClient(at: ended)
         #expect(pace.postpone(clock) {})
