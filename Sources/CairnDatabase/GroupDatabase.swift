@@ -106,7 +106,7 @@ public final class GroupDatabase {
     ) throws(DatabaseError) {
         guard index > engine.mark else { return }
         let known = unpacked?.payload ?? ownProposal(payload, term: term)
-        let decoded = if let known { known } else { try ProposalPayload(decoding: payload) }
+        let decoded = if let known { known } else { try decode(payload) }
         guard decoded.version > engine.lastVersion else {
             throw DatabaseError(
                 .corruption, "entry \(index) has version \(decoded.version), \(engine.lastVersion) is applied already")
@@ -142,6 +142,7 @@ public final class GroupDatabase {
             note(error)
             throw DatabaseError(wrapping: error)
         }
+        if catalog.hasPieces { notePieces(in: noted) }
         evaluator?.applied(version: decoded.version)
         for (id, record) in staging.records {
             if staged.note(record, of: id, at: decoded.version) { evaluator?.release(id) }
@@ -230,6 +231,7 @@ public final class GroupDatabase {
     }
 
     private func adopt(_ system: SystemSpace) {
+        engine.keepNoHistory(under: SystemKey.prefix(.piece))
         catalog = system.catalog
         staged = system.staged
         appliedTerm = system.appliedTerm
@@ -289,8 +291,8 @@ public final class GroupDatabase {
     /// To be told whether there are such writes: those that come later wait behind them.
     public func noteWaitForRoom(_ isWaitedFor: Bool) { evaluator?.othersWaitForRoom = isWaitedFor }
 
-    /// Bytes of the values that the last evaluation of a write has written.
-    public var bytesOfLastShare: Int { evaluator?.bytesWritten ?? 0 }
+    /// Bytes of the values that the last evaluation of a write has written, without those that had gone ahead.
+    public var bytesOfLastShare: Int { max(evaluator?.bytesWritten ?? 0, 0) }
 
     /// Whether there is anything to propose.
     public var hasProposal: Bool { evaluator?.hasProposal ?? false }
@@ -343,6 +345,12 @@ public final class GroupDatabase {
                     try write(request, by: evaluator, context, mode, prepared, share)
                 }
             }
+            if let prepared, let shipment = prepared.shipment,
+                try evaluator.sendPieces(of: shipment, context, share: share)
+            {
+                let waits = share?.awaitsPieces == true
+                return Evaluation(.unfinished(prepared), restsOn: waits ? evaluator.lastPosition : 0, wrote: true)
+            }
             if staged.hasPending { try awaitAcknowledged(request, &course) }
             return try write(request, by: evaluator, context, mode, prepared, share)
         } catch let locked as Locked {
@@ -378,6 +386,7 @@ public final class GroupDatabase {
         do {
             return try evaluator.evaluate(request, context, mode, prepared, share: share)
         } catch let need as Unprepared {
+            if let shipment = need.shipment { return evaluator.begin(shipment, for: need, prepared, context) }
             purpose = .statement(need)
         } catch  where (mode == .cacheOnly || prepared?.hasReaders == true) && ReadLimit.isReached(error) {
             purpose = error is TooManySteps ? .trial : .reading

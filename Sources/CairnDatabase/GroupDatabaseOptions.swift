@@ -47,6 +47,11 @@ public struct GroupDatabaseOptions: Sendable {
     var stepsOfDocumentAtOnce = 150_000
     /// A document, value or log entry of so many bytes is copied, packed and unpacked on another thread.
     var bytesCopiedAtOnce = 1 << 20
+    /// A value of so many bytes, no fewer than those, goes ahead of its statement (``Shipment``), unless it compresses
+    /// to half of this.
+    var shippedBytesMin = 2 << 20
+    /// Its pieces. One fits into a short share, and the memtable keeps no copies of so little for its readers.
+    var pieceBytes = 240 << 10
     /// Index entries of one document that are worked out where the write stands: some milliseconds.
     var entriesOfDocumentAtOnce = 4_000
     /// Writes of one log entry that are sorted into the memtable where it is applied. More cost a flush.

@@ -19,7 +19,10 @@ extension DataGroup {
         let clock = readers.monotonicClock
         let isOverdue = waiting.deadline.map { deadline in { @Sendable in clock() >= deadline } }
         let holdsRoom = read.holdsRoom
-        if holdsRoom { largeWritesAway += 1 }
+        if holdsRoom {
+            largeWritesAway += 1
+            largeWritePace.noteLargeDocument(of: waiting)
+        }
         let conclude: (DeferredRead.Outcome) -> Void = { [weak self] outcome in
             guard let self else { return waiting.completion(.failure(.unavailable("the node is shutting down"))) }
             if let token { running[token] = nil }

@@ -64,6 +64,7 @@ extension DataGroup {
         expireDocuments()
         resumeIndexBuilds()
         if database.level < clusterLevel, case .ample? = consensus?.room(for: group) { database.record(clusterLevel) }
+        if database.hasOrphanedPieces, case .ample? = consensus?.room(for: group) { database.discardOrphanedPieces() }
         keepChangeLog()
         let now = clock.nanoseconds
         guard database.isLeading, now >= expiresSessionsAt else { return }
@@ -118,6 +119,7 @@ extension DataGroup {
             } else {
                 // Answers do not wait for it.
                 room.seat(first.waiting, until: .turn)
+                pauseAfterPieces(of: first.waiting)
             }
             // A completion may have ended the term through a call of its own.
             guard database.isLeading, hasTime(since: began) else { return }
@@ -222,11 +224,20 @@ extension DataGroup {
         else { return false }
         if openBytes >= options.batchBytes { return true }
         guard let consensus else { return false }
-        return inFlight.count < options.entriesInFlight && consensus.logBatchesInFlight < options.logBatchesInFlight
+        guard inFlight.count < options.entriesInFlight else { return false }
+        return consensus.logBatchesInFlight < options.logBatchesInFlight
+            || heldBackSince.map { clock.nanoseconds &- $0 >= Self.heldBackNanosecondsMax } ?? false
     }
 
+    /// Whole entries and those of other leaders do not wait for the log, so beside a large write it may never be free.
+    static let heldBackNanosecondsMax: UInt64 = 5_000_000
+
     private func propose() {
-        guard let consensus, canPropose, !throttle() else { return }
+        guard let consensus, canPropose, !throttle() else {
+            if heldBackSince == nil, inFlight.isEmpty, database.hasProposal { heldBackSince = clock.nanoseconds }
+            return
+        }
+        heldBackSince = nil
         let now = UInt64(max(0, clock.wallMilliseconds))
         openBytes = 0
         while let proposal = takePackedProposal(nowMilliseconds: now) {
@@ -271,6 +282,7 @@ extension DataGroup {
         database.endTerm()
         inFlight.removeAll()
         bytesInFlight = 0
+        heldBackSince = nil
         openBytes = 0
         evict(after: .tip, reason)
     }

@@ -6,6 +6,8 @@ public import CairnRaft
 // ahead.
 extension DataGroup {
     enum Unpacking {
+        /// For the entries before it to be applied.
+        case waiting(@Sendable () -> UnpackedEntry?)
         case underWay
         /// Nil for an entry that does not decode, which is reported when it is applied.
         case done(UnpackedEntry?)
@@ -36,18 +38,32 @@ extension DataGroup {
     private func isReady(for entry: Entry, _ readers: any ReaderPool) -> Bool {
         let index = entry.index
         switch unpacking.isEmpty ? nil : unpacking[index] {
-        case .underWay: return false
+        case .waiting, .underWay: return false
         case .done: return true
         case nil: break
         }
         guard let unpack = database.unpacking(of: entry.payload, term: entry.term.rawValue) else { return true }
+        if index.rawValue > database.appliedIndex + 1, database.unpackingReadsTablet(entry.payload) {
+            unpacking[index] = .waiting(unpack)
+        } else {
+            run(unpack, for: index, readers)
+        }
+        return false
+    }
+
+    /// Begins with the entry behind the last applied one, if it has waited for that.
+    func unpackNext() {
+        let next = LogIndex(rawValue: database.appliedIndex + 1)
+        if let readers, case .waiting(let unpack)? = unpacking[next] { run(unpack, for: next, readers) }
+    }
+
+    private func run(_ work: @escaping @Sendable () -> UnpackedEntry?, for index: LogIndex, _ readers: any ReaderPool) {
         unpacking[index] = .underWay
-        readers.runLookup(unpack) { [weak self] unpacked in
+        readers.runLookup(work) { [weak self] unpacked in
             // A snapshot may have taken its place.
             guard let self, unpacking[index] != nil else { return }
             unpacking[index] = .done(unpacked)
             consensus?.resumeApplying(in: group)
         }
-        return false
     }
 }

@@ -10,13 +10,23 @@ extension DataGroup {
     static let followerPatienceNanoseconds: UInt64 = 500_000_000
 
     /// Nil for the meta group: its writes are small, and some rely on being one entry.
-    func share(beginningAt now: UInt64) -> WriteShare? {
+    func share(of waiting: Waiting, beginningAt now: UInt64) -> WriteShare? {
         guard group != .meta else { return nil }
-        let isShort = largeWritePace.hasBystander(at: now)
-        return WriteShare(
+        let awaitsPieces = waiting.isLarge && pacesPieces(of: waiting, at: now)
+        let isShort = awaitsPieces || largeWritePace.hasBystander(at: now)
+        var share = WriteShare(
             now: readClock,
             endsAt: now &+ (isShort ? LargeWritePace.shortShareNanoseconds : LargeWritePace.shareNanoseconds),
             bytesMax: isShort ? LargeWritePace.shortShareBytes : .max, takesLargeDocument: takesLargeDocument)
+        (share.mayShip, share.awaitsPieces) = (largeWritePace.hasSeenSmallRequest(at: now), awaitsPieces)
+        return share
+    }
+
+    /// Whether a write sends pieces, and has the time to leave room between them for somebody who came after it.
+    private func pacesPieces(of waiting: Waiting, at now: UInt64) -> Bool {
+        database.isShipping(for: waiting.prepared) && !waiting.request.isForCopy
+            && largeWritePace.hasSeenSmallRequest(at: now, after: waiting.arrivedAt)
+            && !waiting.isInHurry(at: now) && !room.hasHurryForRoom(at: now)
     }
 
     /// Whether the followers have the last large document. If only the majority were waited for, documents would queue
@@ -39,6 +49,10 @@ extension DataGroup {
             waiting.isLarge = true
             largeWritePace.underWay += 1
         }
+        if database.isShipping(for: waiting.prepared) {
+            if evaluation.restsOn > 0 { waiting.sentPiecesAt = ended }
+            return
+        }
         // A pause is not made longer, or writes that keep coming would starve those that wait.
         guard !isPausing else { return }
         guard !waiting.request.isForCopy else { return }
@@ -48,6 +62,16 @@ extension DataGroup {
         else { return }
         isPausing = true
         beginPause(of: end - ended, atLatest: ended &+ LargeWritePace.pauseNanosecondsMax)
+    }
+
+    /// To be called when the last share of a write is applied. Begins a pause if that was pieces.
+    func pauseAfterPieces(of waiting: Waiting) {
+        guard let sent = waiting.sentPiecesAt.take(), !isPausing else { return }
+        let now = clock.nanoseconds
+        isPausing = true
+        endPause(
+            after: largeWritePace.pause(afterPiecesFrom: sent, to: now) - now,
+            atLatest: now &+ LargeWritePace.pauseNanosecondsMax)
     }
 
     /// The time that a large entry takes to be applied is no pause: small writes spend it waiting behind the entry.

@@ -34,6 +34,11 @@ extension DataGroup: ReplicatedStateMachine {
             let unpacked = unpacking.isEmpty ? nil : unpacking[entry.index]
             try database.apply(index: index, term: term, payload: entry.payload, unpacked: unpacked?.entry)
             if unpacked != nil { unpacking[entry.index] = nil }
+            if !role.isLeader, group != .meta,
+                GroupDatabase.bytesWritten(by: entry.payload) < LargeWritePace.smallEntryBytes
+            {
+                largeWritePace.noteSmallEntry(at: clock.nanoseconds)
+            }
         case .empty: try database.applyEmpty(index: index, term: term)
         case .configuration: try database.applyConfiguration(index: index, term: term, payload: entry.payload)
         }
@@ -45,6 +50,7 @@ extension DataGroup: ReplicatedStateMachine {
             bytesInFlight -= first.bytes
             inFlight.removeFirst()
         }
+        if !unpacking.isEmpty { unpackNext() }
         endWatches(.met)
         beginTermIfReady()
     }

@@ -101,6 +101,8 @@ public final class DataGroup {
     var announcesCommits = false
     /// Bytes of the requests that are in the open proposal.
     var openBytes = 0
+    /// Since when that proposal has waited, with no entry of this group before it.
+    var heldBackSince: UInt64?
 
     /// For the shell's use: whether this group is among those that it flushes.
     public var isListed = false
@@ -340,7 +342,7 @@ public final class DataGroup {
         let began = clock.nanoseconds
         let evaluation = database.evaluate(
             waiting.request, context, mode: mode ?? readMode, prepared: waiting.prepared,
-            share: share(beginningAt: began), course: &waiting.course)
+            share: share(of: waiting, beginningAt: began), course: &waiting.course)
         if exchange(&waiting.course.startsOver, with: false) { waiting.prepared = nil }
         noteShare(of: waiting, evaluation, from: began, to: noteWork(on: waiting.request, from: began))
         if evaluation.wrote {
@@ -441,7 +443,10 @@ public final class DataGroup {
     }
 
     func finish(_ waiting: Waiting, _ result: Result<GroupReply, GroupFailure>) {
-        if waiting.isLarge { largeWritePace.underWay -= 1 }
+        if waiting.isLarge {
+            largeWritePace.underWay -= 1
+            database.endShipment(of: waiting.prepared)
+        }
         room.release(waiting)
         waiting.completion(stamped(result, for: waiting.request, waiting.course))
     }

@@ -18,20 +18,42 @@ public final class LargeWritePace {
     /// The engine's write pressure from which a pause goes on.
     static let pressureMax = 0.5
     static let pauseNanosecondsMax: UInt64 = 1_000_000_000
+    static let piecePauseNanosecondsMax: UInt64 = 50_000_000
+    /// An entry that writes less is taken for that of a small request.
+    static let smallEntryBytes = 4 << 10
 
     /// Large writes that have begun and have no answer yet.
     var underWay = 0
     private var bystanderUntil: UInt64 = 0
+    /// The last sign of a small request, here or at another leader, whether a large write was under way or not.
+    private var smallRequestAt: UInt64?
+    private var formerSmallRequestAt: UInt64?
     private var pausesEndAt: UInt64 = 0
 
     public init() {}
 
     /// Notes a request that this loop carries out or passes on.
     ///
-    /// Only what comes during a large write counts: a client that reads and then writes much waits for nobody.
+    /// Only what comes during a large write is a bystander: a client that reads and then writes much waits for nobody.
     public func note(_ request: GroupRequest, to group: GroupID, _ clock: any RouterClock) {
-        guard underWay > 0, group != .meta, request.isSmall else { return }
-        bystanderUntil = clock.nanoseconds &+ Self.bystanderNanoseconds
+        guard group != .meta, request.isSmall else { return }
+        let now = clock.nanoseconds
+        (formerSmallRequestAt, smallRequestAt) = (smallRequestAt, now)
+        if underWay > 0 { bystanderUntil = now &+ Self.bystanderNanoseconds }
+    }
+
+    /// Takes back the note of a request that looked small and changes a large document: it is not its own company.
+    func noteLargeDocument(of waiting: Waiting) {
+        guard let last = smallRequestAt, last <= waiting.arrivedAt, waiting.request.isSmall else { return }
+        smallRequestAt = formerSmallRequestAt
+    }
+
+    /// Notes that another node has written little. Its clients wait for this node's log, too.
+    func noteSmallEntry(at now: UInt64) { smallRequestAt = now }
+
+    /// Whether somebody has asked for little a moment ago, and after `start`.
+    func hasSeenSmallRequest(at now: UInt64, after start: UInt64 = 0) -> Bool {
+        smallRequestAt.map { $0 > start && now < $0 &+ Self.bystanderNanoseconds } ?? false
     }
 
     func hasBystander(at now: UInt64) -> Bool { now < bystanderUntil }
@@ -44,6 +66,16 @@ public final class LargeWritePace {
         // A share that took longer has waited for the processor, or has the bytes to show for it.
         let work = min(ended &- began, Self.shareNanoseconds)
         let pause = work &* UInt64(min(groups, Self.groupsMax)) &+ UInt64(bytes) &* Self.byteNanoseconds
+        return queue(pause, from: ended)
+    }
+
+    /// The same after a piece of a large document. The pause is as long as its commit took: flushes and compactions
+    /// write it again, and the commit says how busy the disks are.
+    func pause(afterPiecesFrom sent: UInt64, to applied: UInt64) -> UInt64 {
+        queue(min(applied &- sent, Self.piecePauseNanosecondsMax), from: applied)
+    }
+
+    private func queue(_ pause: UInt64, from ended: UInt64) -> UInt64 {
         pausesEndAt = min(max(pausesEndAt, ended) &+ pause, ended &+ Self.pauseNanosecondsMax)
         return pausesEndAt
     }

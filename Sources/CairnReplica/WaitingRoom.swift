@@ -126,6 +126,9 @@ struct WaitingRoom {
 
     var waitsForRoom: Bool { !forRoom.isEmpty }
 
+    /// Whether one of those that have waited for room longest is in a hurry.
+    func hasHurryForRoom(at now: UInt64) -> Bool { forRoom.prefix(16).contains { $0.isInHurry(at: now) } }
+
     mutating func nextForRoom() -> Waiting? { forRoom.popFirst() }
 
     func hasReads(through index: @autoclosure () -> LogIndex) -> Bool { forIndex.contains { $0.index <= index() } }

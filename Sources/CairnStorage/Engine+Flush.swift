@@ -24,6 +24,15 @@ extension Engine {
 
     // MARK: - Freezing
 
+    /// Lets the active memtable be larger by bytes that are about to be deleted (``keepNoHistory(under:)``), up to
+    /// twice its size. A flush would write them in vain.
+    package func noteTransient(_ byteCount: Int) { transientBytes.add(byteCount, ordering: .relaxed) }
+
+    /// At which the active memtable is full.
+    var activeBytesMax: Int {
+        options.memtableBytesMax + min(transientBytes.load(ordering: .relaxed), options.memtableBytesMax)
+    }
+
     /// Freezes a full memtable unless too many wait already; then it goes on growing, and the pressure shows.
     func freezeIfRoom(_ writer: inout WriterState) {
         guard view.withLock({ $0.frozen.count }) < options.frozenMemtablesMax else { return }
@@ -54,6 +63,7 @@ extension Engine {
         let fresh = TreeMemtable(reserve: options.memoryBudget?.spareChunks)
         memory.noteFreeze(writer.active.byteCount)
         writer.active = fresh
+        transientBytes.store(0, ordering: .relaxed)
         writer.activeSegments = []
         view.withLock { $0 = ReadView(active: fresh, frozen: [frozen] + $0.frozen, tables: $0.tables) }
     }
@@ -103,11 +113,11 @@ extension Engine {
     /// Freezes a memtable that has outgrown its size while too many waited: writers who are held back because of it
     /// would not.
     private func freezeOvergrown() {
-        guard view.withLock({ $0.active.byteCount }) >= options.memtableBytesMax else { return }
+        guard view.withLock({ $0.active.byteCount }) >= activeBytesMax else { return }
         background.submit(.flush) { [weak self] in
             guard let self, !isClosed, !hasFailed.load(ordering: .acquiring) else { return }
             writer.withLock { writer in
-                if writer.active.byteCount >= options.memtableBytesMax { freezeIfRoom(&writer) }
+                if writer.active.byteCount >= activeBytesMax { freezeIfRoom(&writer) }
             }
         }
     }
@@ -266,7 +276,7 @@ extension Engine {
     public var writePressure: Double {
         let view = view.withLock { $0 }
         let frozen = Double(view.frozen.count - 1) / Double(max(1, options.frozenMemtablesMax - 1))
-        let overgrown = Double(view.active.byteCount) / Double(options.memtableBytesMax) - 1
+        let overgrown = Double(view.active.byteCount) / Double(activeBytesMax) - 1
         let tables =
             Double(view.tables.levels[0].count - options.level0SlowdownTrigger)
             / Double(options.level0StopTrigger - options.level0SlowdownTrigger)

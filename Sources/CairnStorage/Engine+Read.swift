@@ -206,13 +206,21 @@ extension Engine {
         retention.withLock { $0.horizon = max($0.horizon, version.rawValue) }
     }
 
+    /// Lets flushes and compactions drop what is superseded under a prefix, whoever retains a version: its owner reads
+    /// only the latest state there.
+    package func keepNoHistory(under prefix: [UInt8]) {
+        retention.withLock { $0.transientPrefix = prefix }
+    }
+
     /// What a merge that begins now has to keep.
     func retainedVersions() -> RetainedVersions {
         retention.withLock { retention in
             if options.history == .latest {
                 retention.horizon = max(retention.horizon, lastVersionValue.load(ordering: .acquiring))
             }
-            return RetainedVersions(horizon: retention.horizon, pins: retention.pins.keys.sorted())
+            return RetainedVersions(
+                horizon: retention.horizon, pins: retention.pins.keys.sorted(),
+                transientPrefix: retention.transientPrefix)
         }
     }
 

@@ -110,7 +110,7 @@ extension Engine {
         markValue.store(mark, ordering: .releasing)
         let bytes = writer.active.byteCount
         memory.setActive(bytes)
-        if bytes >= options.memtableBytesMax { freezeIfRoom(&writer) }
+        if bytes >= activeBytesMax { freezeIfRoom(&writer) }
     }
 
     /// Runs `body` as the only writer.

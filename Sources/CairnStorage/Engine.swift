@@ -47,6 +47,8 @@ public final class Engine: Sendable {
     let durableMarkValue: Atomic<UInt64>
     /// The last mark that is in tables.
     let flushedMark: Atomic<UInt64>
+    /// Of the active memtable; see ``noteTransient(_:)``.
+    let transientBytes = Atomic(0)
     let closedFlag = Atomic<Bool>(false)
     let hasFailed = Atomic<Bool>(false)
     /// Something in the background has failed and is to be tried again.
@@ -77,6 +79,7 @@ public final class Engine: Sendable {
         var horizon: UInt64
         /// Readers of each pinned version.
         var pins: [UInt64: Int] = [:]
+        var transientPrefix: [UInt8]?
     }
 
     init(

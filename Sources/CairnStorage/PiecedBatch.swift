@@ -3,10 +3,12 @@
 package struct PiecedBatch: Sendable {
     /// The operations since the last piece.
     package var tail = WriteBatch()
-    /// The bytes of those before.
-    private var pieces: [ArraySlice<UInt8>] = []
+    /// The bytes of those before. In the encoding they follow each other from ``firstPieceOffset`` on.
+    package private(set) var pieces: [ArraySlice<UInt8>] = []
     private var countInPieces = 0
     private var bytesInPieces = 0
+
+    package static let firstPieceOffset = WriteBatch.headerBytes
 
     package init() {}
 

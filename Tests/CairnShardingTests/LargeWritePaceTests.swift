@@ -31,12 +31,12 @@ import Testing
         clock.nanosecondsOfReading = 50_000
     }
 
-    private func write(_ operation: GroupOperation, _ documents: [Document]) {
+    private func write(_ operation: GroupOperation, _ documents: [Document], budgetMilliseconds: UInt32 = 0) {
         sessions += 1
         let stamp = SessionStamp(sessionHigh: 1, sessionLow: sessions, transactionNumber: 1)
-        group.replica.execute(
-            GroupRequest(operation, collection: descriptor.id, epoch: 1, session: stamp, documents: documents)
-        ) { self.answers.append((try? $0.get())?.body["n"]?.int64Exactly ?? -1) }
+        var request = GroupRequest(operation, collection: descriptor.id, epoch: 1, session: stamp, documents: documents)
+        request.budgetMilliseconds = budgetMilliseconds
+        group.replica.execute(request) { self.answers.append((try? $0.get())?.body["n"]?.int64Exactly ?? -1) }
     }
 
     private func insert(_ ids: Range<Int>) { write(.insert, ids.map { ["_id": Value($0), "v": 0] }) }
@@ -165,6 +165,77 @@ import Testing
         try finish()
         #expect(answers == [1, 1])
         #expect((clock.nanoseconds - began < DataGroup.followerPatienceNanoseconds) == catchesUp)
+    }
+
+    @Test func F01_aSmallWriteDoesNotWaitUntilOtherGroupsLeaveTheLogFree() throws {
+        group.logBatchesInFlight = 3
+        insert(0..<1)
+        try group.settle()
+        #expect(answers.isEmpty)
+        clock.advance(nanoseconds: DataGroup.heldBackNanosecondsMax)
+        try group.settle()
+        #expect(answers == [1])
+    }
+
+    private func insertLarge(_ id: Int, compresses: Bool = false, budgetMilliseconds: UInt32 = 0) {
+        var random = SeededGenerator(seed: 4)
+        let bytes = compresses ? [UInt8](repeating: 1, count: 3 << 20) : random.bytes(3 << 20)
+        group.replica.database.record(.shipments)
+        write(.insert, [["_id": Value(id), "bytes": .binary(Binary(bytes))]], budgetMilliseconds: budgetMilliseconds)
+    }
+
+    private func beginShipment(ofDocument id: Int, budgetMilliseconds: UInt32 = 0) {
+        group.replica.largeWritePace.noteSmallEntry(at: clock.nanoseconds)
+        insertLarge(id, budgetMilliseconds: budgetMilliseconds)
+    }
+
+    @Test(arguments: [true, false]) func F02_aLargeDocumentIsOneEntryWhereThatHoldsNobodyUp(compresses: Bool) throws {
+        if compresses { group.replica.largeWritePace.noteSmallEntry(at: clock.nanoseconds) }
+        let before = group.proposals
+        insertLarge(0, compresses: compresses)
+        try group.settle()
+        #expect(answers == [1] && group.proposals == before + 1)
+        write(.update, [["q": ["_id": 0], "u": ["$set": ["v": 1]]]])
+        try finish()
+        #expect(answers == [1, 1] && group.proposals == before + 2)
+    }
+
+    @Test func F02_piecesGoWithoutPausesOnceAThirdOfTheirTimeIsOver() throws {
+        beginShipment(ofDocument: 0, budgetMilliseconds: 900)
+        clock.advance(nanoseconds: 300_000_000)
+        insert(1..<2)
+        try group.settle()
+        #expect(answers == [1, 1])
+    }
+
+    @Test func F02_smallWritesAreAnsweredBetweenThePiecesOfALargeDocument() throws {
+        let before = group.proposals
+        beginShipment(ofDocument: 0)
+        for id in 1...3 {
+            insert(id..<id + 1)
+            try group.settle()
+            #expect(answers.count == id)
+            #expect(clock.advanceToNextTimer())
+        }
+        try finish()
+        #expect(answers == [1, 1, 1, 1])
+        #expect(group.proposals - before > 13)
+    }
+
+    @Test func F02_aShipmentThatIsInterruptedLeavesItsRoomAndNoPieces() throws {
+        beginShipment(ofDocument: 0)
+        insert(1..<2)
+        try group.settle()
+        let sender = group.replica.room.nextForTurn()
+        sender?.isInterrupted = true
+        group.replica.room.seat(try #require(sender), until: .turn)
+        try finish()
+        #expect(answers == [1, -1] && group.replica.database.hasOrphanedPieces)
+        group.replica.tick()
+        #expect(!group.replica.database.hasOrphanedPieces)
+        beginShipment(ofDocument: 0)
+        try finish()
+        #expect(answers == [1, -1, 1])
     }
 
     @Test func F10_aWriteThatFindsTheRoomTakenKeepsItsPlace() throws {

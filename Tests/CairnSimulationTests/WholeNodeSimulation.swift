@@ -40,6 +40,18 @@ import Testing
         #expect(failure == nil, "seed \(seed): \(plan)")
     }
 
+    @Test(arguments: Seeds.range(count: environment["CAIRN_SEEDS"] == nil ? 12 : count))
+    func F02_documentsThatGoAheadInPiecesKeepThePromises(seed: UInt64) {
+        var random = SeededGenerator(seed: seed)
+        var plan = Plan(drawnFrom: &random)
+        (plan.ships, plan.defersReads) = (true, true)
+        if seed % 4 == 1 { (plan.streams, plan.transactions, plan.clients, plan.wallJumps) = (true, true, 2, false) }
+        let simulation = Simulation(seed: seed, plan: plan)
+        if Seeds.only != nil { simulation.onTrace = { print($0) } }
+        #expect(simulation.run() == nil, "CAIRN_SEED=\(seed): \(plan)")
+        #expect(simulation.safety.entriesWithGaps > 0 || simulation.safety.entriesApplied < 1_000)
+    }
+
     @Test(.enabled(if: soaks))
     func promisesAreKeptForAsLongAsItTakes() throws {
         try SeededRuns("WholeNodeSimulation", count: 1).forEach(Self.run)

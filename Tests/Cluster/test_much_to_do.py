@@ -854,6 +854,26 @@ def test_F08_a_herd_is_answered_though_its_leader_is_killed_and_half_of_it_leave
             beside.cluster.wait_for_leaders()
 
 
+@pytest.mark.largest_documents
+def test_F02_large_documents_whose_leader_is_killed_arrive_whole(beside, db):
+    documents = [{"_id": n, "text": random.Random(n).randbytes(5 * MIB)} for n in range(9)]
+    db.create_collection("large")
+    home = int(beside.client.config.databases.find_one({"_id": "much"})["primary"][1:])
+    victim = beside.cluster.leaders()[home]
+    beside.is_settled = False
+    with ThreadPoolExecutor(1) as pool:
+        done = pool.submit(db.large.insert_many, documents)
+        # These small requests have the documents go in pieces.
+        while db.large.estimated_document_count() < 2 and not done.done():
+            time.sleep(0.01)
+        beside.cluster.run("kill", victim)
+        done.result()
+    # The new leader has put the first ones together from their pieces.
+    assert [db.large.find_one(n) == document for n, document in enumerate(documents)] == [True] * len(documents)
+    beside.cluster.run("start", victim)
+    beside.cluster.wait_for_leaders()
+
+
 def test_F01_a_bulk_write_whose_leader_is_killed_happens_once(beside, db):
     """The last one here: leaders change."""
     fill(db.documents, STATEMENTS)

@@ -17,6 +17,8 @@ struct Catalog {
     private(set) var level = Level.first
     private(set) var recordings: [WatchScope: Recording] = [:]
     private(set) var changeLosses = ChangeLogLosses()
+    /// Whether pieces of a ``Shipment`` are stored. To look for them would mean to pass all that were deleted.
+    private(set) var hasPieces = false
 
     init(group: GroupID) {
         self.group = group
@@ -35,6 +37,7 @@ struct Catalog {
     init(group: GroupID, reading engine: Engine) throws {
         self.init(group: group)
         let version = engine.lastVersion
+        hasPieces = try engine.get(SystemKey.hasPieces.bytes) != nil
         for kind in [SystemKey.Kind.ceiling, .level, .dropped, .indexFlags, .descriptor, .recording, .changeLosses] {
             let lower = SystemKey.prefix(kind)
             let upper = SystemKey.prefixEnd(kind)
@@ -113,7 +116,8 @@ struct Catalog {
         case .level: level = try Level(stored: value)
         case .recording(let scope): recordings[scope] = try value.map(Recording.init(decoding:))
         case .changeLosses: changeLosses = try ChangeLogLosses(decoding: value ?? [])
-        case .change, .session, .appliedTerm, .appliedConfiguration, .totalsTrust, .staged, .stagedPart: break
+        case .hasPieces: hasPieces = value != nil
+        case .change, .session, .appliedTerm, .appliedConfiguration, .totalsTrust, .staged, .stagedPart, .piece: break
         case nil: throw DatabaseError(.corruption, "a key of the system space is not known: \(Array(key))")
         }
     }

@@ -52,6 +52,8 @@ public enum KeyDescription {
         case .staged(let id): "system: transaction \(id.text)"
         case .stagedPart(let id, let part): "system: part \(part) of transaction \(id.text)"
         case .level: "system: level"
+        case .hasPieces: "system: there are pieces"
+        case .piece(let shipment, let offset): "system: piece at \(offset) of shipment \(shipment.rawValue)"
         }
     }
 

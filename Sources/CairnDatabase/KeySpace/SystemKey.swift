@@ -1,3 +1,5 @@
+import CairnStorage
+
 /// A key of the system's space, collection 0: what a group keeps for itself, replicated as documents are.
 ///
 /// ```
@@ -15,6 +17,8 @@
 /// 0 u32 ‖ 13 u16 ‖ session 16 bytes ‖ number u64 BE  → a transaction that is staged or finished (StagedRecord)
 /// 0 u32 ‖ 14 u16 ‖ session ‖ number ‖ part u32 BE    → some of its writes (WriteBatch)
 /// 0 u32 ‖ 15 u16                                     → the level from here on u64 LE; none is level 1
+/// 0 u32 ‖ 16 u16                                     → nothing: there are pieces
+/// 0 u32 ‖ 17 u16 ‖ shipment u64 BE ‖ offset u32 BE   → a piece of a value that is about to be written (Shipment)
 /// ```
 ///
 /// The applied index is not here: it is the mark that the engine stores with every batch. Kinds 6 to 8 are written by
@@ -34,6 +38,8 @@ enum SystemKey: Equatable {
     case staged(SessionStamp)
     case stagedPart(SessionStamp, UInt32)
     case level
+    case hasPieces
+    case piece(Version, offset: UInt32)
 
     enum Kind: UInt16 {
         case descriptor = 1
@@ -50,6 +56,8 @@ enum SystemKey: Equatable {
         case staged = 13
         case stagedPart = 14
         case level = 15
+        case hasPieces = 16
+        case piece = 17
     }
 
     static func prefix(_ kind: Kind) -> [UInt8] {
@@ -85,6 +93,8 @@ enum SystemKey: Equatable {
             let number = UInt64(bitPattern: id.transactionNumber)
             return key(.stagedPart, (id.sessionHigh, 8), (id.sessionLow, 8), (number, 8), (UInt64(part), 4))
         case .level: return key(.level)
+        case .hasPieces: return key(.hasPieces)
+        case .piece(let shipment, let offset): return key(.piece, (shipment.rawValue, 8), (UInt64(offset), 4))
         }
     }
 
@@ -123,6 +133,8 @@ enum SystemKey: Equatable {
         case (.staged, 24): self = .staged(transaction)
         case (.stagedPart, 28): self = .stagedPart(transaction, UInt32(number(30, 4)))
         case (.level, 0): self = .level
+        case (.hasPieces, 0): self = .hasPieces
+        case (.piece, 12): self = .piece(Version(rawValue: number(6, 8)), offset: UInt32(number(14, 4)))
         default: return nil
         }
     }

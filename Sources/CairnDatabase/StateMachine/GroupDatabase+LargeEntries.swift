@@ -40,9 +40,33 @@ extension GroupDatabase {
         guard ProposalPayload.batchByteCount(of: bytes) >= options.bytesCopiedAtOnce else { return nil }
         let (own, writesMax) = (ownProposal(bytes, term: term), options.writesAppliedAtOnce)
         if let own, own.batch.count <= writesMax { return nil }
-        return {
-            guard let payload = own ?? (try? ProposalPayload(decoding: bytes)) else { return nil }
-            return UnpackedEntry(payload, sortsAbove: writesMax)
+        return { [engine] in
+            let payload = own ?? (try? ProposalPayload(decoding: bytes, filler: engine.appendPieces))
+            return payload.map { UnpackedEntry($0, sortsAbove: writesMax) }
+        }
+    }
+
+    /// Whether that work reads what the entries before this one write, so that it has to wait until they are applied.
+    package func unpackingReadsTablet(_ bytes: ArraySlice<UInt8>) -> Bool { ProposalPayload.hasGaps(bytes) }
+
+    /// Tells the engine how much of a batch that it has been given is pieces.
+    func notePieces(in batch: WriteBatch) {
+        batch.forEach { operation in
+            guard case .put(let key, let value) = operation, case .piece = SystemKey(key) else { return }
+            engine.noteTransient(value.count)
+        }
+    }
+
+    /// How many bytes an entry writes, without unpacking it.
+    package static func bytesWritten(by payload: ArraySlice<UInt8>) -> Int {
+        ProposalPayload.batchByteCount(of: payload)
+    }
+
+    /// Decodes the entry that is to be applied next.
+    func decode(_ bytes: ArraySlice<UInt8>) throws(DatabaseError) -> ProposalPayload {
+        do { return try ProposalPayload(decoding: bytes, filler: engine.appendPieces) } catch {
+            note(error)
+            throw error
         }
     }
 

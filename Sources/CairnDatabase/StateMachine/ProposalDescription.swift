@@ -6,11 +6,15 @@ public enum ProposalDescription {
     /// What `payload` does: one line, and with `showsKeys` one more for each of its operations.
     public static func lines(of payload: ArraySlice<UInt8>, showsKeys: Bool) -> [String] {
         let proposal: ProposalPayload
-        do { proposal = try ProposalPayload(decoding: payload) } catch {
+        do {
+            // Of a value only the length is shown.
+            proposal = try ProposalPayload(decoding: payload) { $1 += repeatElement(0, count: $0.byteCount) }
+        } catch {
             return ["a payload that does not decode (\(error.message))"]
         }
         var lines = [
             "@\(proposal.version.rawValue), \(InspectionText.count(proposal.batch.count, "operation"))"
+                + (ProposalPayload.hasGaps(payload) ? ", with values from earlier pieces" : "")
                 + (proposal.touchesCatalog ? ", changes the catalog" : "")
         ]
         guard showsKeys else { return lines }

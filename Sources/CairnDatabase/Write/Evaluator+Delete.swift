@@ -66,11 +66,16 @@ extension Evaluator {
 
     /// Deletes a document and its index entries.
     ///
-    /// - Parameter statement: its place in the request; nil when it cannot be put aside.
-    func remove(_ document: Document, record: [UInt8], from collection: CollectionState, of statement: Int?) throws {
+    /// - Parameters:
+    ///   - statement: its place in the request; nil when it cannot be put aside.
+    ///   - image: what the session is going to remember of it.
+    func remove(
+        _ document: Document, record: [UInt8], from collection: CollectionState, of statement: Int?,
+        image: Document? = nil
+    ) throws {
         try lock(record, in: collection)
         let place = try place(of: record, in: collection)
-        try write(nil, over: document, record: record, in: collection, of: statement)
+        try write(nil, over: document, record: record, in: collection, of: statement) { image }
         count(collection, documents: -1, bytes: -document.byteCount)
         if let place { forget(document, record: record, at: place, of: collection) }
     }

@@ -28,9 +28,12 @@ extension Evaluator {
         if entries != nil || change != nil {
             try requireFit(entries ?? IndexChanges(), (new, change, image), for: new ?? old, of: statement)
         }
+        let isLong = max(new?.byteCount ?? 0, change?.byteCount ?? 0, image?.byteCount ?? 0) >= options.shippedBytesMin
+        let shipped = isLong ? try requireShipped([new, change, image], record: key, of: statement) : nil
         if let entries { try write(entries, in: collection) }
         if let new { put(key, new.bytes) } else { delete(key) }
         if let change { add(record: change) }
+        if let shipped { try leaveGaps(for: shipped) }
     }
 
     /// Refuses a change that no log entry could hold. The log would refuse it too, but with the writes of others.

@@ -58,7 +58,7 @@ extension Evaluator {
                 filter, sort, arguments.hint, collection, collation, record: arguments.record, of: 0)
             {
                 image = try self.image(of: found.document, projection, filter)
-                try remove(found.document, record: found.key, from: collection, of: 0)
+                try remove(found.document, record: found.key, from: collection, of: 0, image: image)
                 result.n = 1
             }
         } else {

@@ -230,10 +230,10 @@ extension Evaluator {
         } catch is NoRoomYet {
             waitsForRoom = true
             run.rest(before: index)
-        } catch let need as Unprepared where hasWritten && need.work == nil {
+        } catch let need as Unprepared where hasWritten && !need.hasDocument {
             // It begins anew with this statement, and nothing written, once what the former ones wrote is applied.
             run.pause(at: need.statement, nil)
-        } catch let need as Unprepared where need.work == nil && prepared?.run?.waitsForCommit == false {
+        } catch let need as Unprepared where !need.hasDocument && prepared?.run?.waitsForCommit == false {
             // Its documents are looked for in applied state, which may still lack what the last share wrote.
             run.rest(before: index, waitsForCommit: true)
         } catch  where isToBePutAside || ReadLimit.isReached(error) || error is Unprepared || error is Locked {

@@ -22,7 +22,8 @@ final class Evaluator {
     private(set) var proposedCeiling: Version
     private var ceilingPosition: TipPosition = 0
 
-    private var proposals: ProposalQueue
+    var proposals: ProposalQueue
+    var shipping: ShipmentProgress?
 
     /// The time by which the request at hand is validated; nil when it is exempt (`bypassDocumentValidation`).
     private var validatesAt: Int64?
@@ -95,7 +96,7 @@ final class Evaluator {
     /// What the request at hand has written since it was given the loop: about a microsecond for each key and each KiB.
     private var cost = 0
     /// Bytes of the values among that.
-    private(set) var bytesWritten = 0
+    var bytesWritten = 0
     private(set) var share: WriteShare?
     /// The statements of a request that has had its share and is to go on later.
     var resting: StatementRun?
@@ -104,7 +105,7 @@ final class Evaluator {
     /// Whether there are writes that came before and wait for it.
     var othersWaitForRoom = false
     /// Whether the statement at hand has been given that room.
-    private(set) var holdsRoom = false
+    var holdsRoom = false
     /// The `_id` of a document that others kept changing under a costly change. Until that is done, they wait for it
     /// as for a large write.
     var contested: Value?
@@ -121,7 +122,7 @@ final class Evaluator {
     /// Whether a large document may be written: only while not much is under way, and while the engine keeps up. Then
     /// the others who write wait for one or two such documents, not for those of all clients, and never until the
     /// engine has caught up with them.
-    var hasRoomForLargeDocument: Bool { !hasMuchUnderWay && engine.writePressure < 0.5 }
+    var hasRoomForLargeDocument: Bool { !hasMuchUnderWay && shipping?.holdsRoom != true && engine.writePressure < 0.5 }
 
     func requireRoom(for document: Document) throws {
         if document.byteCount >= WriteShare.largeDocumentBytes { try requireRoom() }
@@ -351,6 +352,7 @@ final class Evaluator {
         self.share = share
         resting = nil
         (waitsForRoom, holdsRoom) = (false, false)
+        if let shipment = prepared?.shipment { try requireFetchedRecord(of: shipment) }
         limit.setMayUseDisk(mode == .any)
         defer { limit.setMayUseDisk(true) }
         validatesAt = WriteBody(request.body).bypassesValidation ? nil : Int64(clamping: context.nowMilliseconds)

@@ -32,8 +32,16 @@ public struct PreparedWrite: Sendable {
     public internal(set) var waitsForRoom = false
     /// Whether it had that room when it was put aside.
     var holdsRoom = false
+    /// The last values that it has sent ahead, or is sending.
+    var shipment: Shipment?
     /// Whether some of its statements may have been carried out.
     public var isBegun: Bool { run != nil }
+
+    /// Takes over what a statement has worked out so far, and forgets that of the statements before it.
+    mutating func keepWork(of need: Unprepared) {
+        done = done.filter { $0.key >= need.statement }
+        done[need.statement, default: [:]].merge(need.earlier) { $1 }
+    }
 }
 
 /// Thrown by a statement that has written nothing and has to wait; see ``Evaluator/hasRoomForLargeDocument``.
@@ -47,8 +55,12 @@ struct Unprepared: Error {
     let after: [UInt8]?
     /// What it has to work out, if it has found its document.
     var work: DocumentWork?
+    /// Or what it has to send ahead.
+    var shipment: Shipment?
     /// What it has worked out on the way there. Done again, that could come out differently: with another time or `_id`.
     var earlier: [DocumentWork.Kind: DocumentWork.Done] = [:]
+
+    var hasDocument: Bool { work != nil || shipment != nil }
 
     func keeping(_ output: any Sendable, of kind: DocumentWork.Kind, on input: Document) -> Unprepared {
         var need = self

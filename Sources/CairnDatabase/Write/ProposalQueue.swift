@@ -21,9 +21,12 @@ struct ProposalQueue {
     final class Packing: Sendable {
         private let header: ProposalPayload
         private let pieces: PiecedBatch
+        private let shipped: [ShippedValue]
         private let packed = Mutex<(payload: ProposalPayload, bytes: [UInt8])?>(nil)
 
-        init(_ header: ProposalPayload, _ pieces: PiecedBatch) { (self.header, self.pieces) = (header, pieces) }
+        init(_ header: ProposalPayload, _ pieces: PiecedBatch, _ shipped: [ShippedValue]) {
+            (self.header, self.pieces, self.shipped) = (header, pieces, shipped)
+        }
 
         var isDone: Bool { packed.withLock { $0 != nil } }
 
@@ -31,7 +34,7 @@ struct ProposalQueue {
         func run() -> (payload: ProposalPayload, bytes: [UInt8]) {
             if let done = packed.withLock({ $0 }) { return done }
             var payload = header
-            let bytes = payload.encode(pieces)
+            let bytes = payload.encode(pieces, without: shipped)
             packed.withLock { $0 = (payload, bytes) }
             return (payload, bytes)
         }
@@ -42,6 +45,8 @@ struct ProposalQueue {
     /// What the next proposal writes.
     var batch = PiecedBatch()
     var batchTouchesCatalog = false
+    /// Those of its values that have gone ahead.
+    var shipped: [ShippedValue] = []
     /// The position of the open batch.
     private(set) var openPosition: TipPosition = 1
     private(set) var appliedPosition: TipPosition = 0
@@ -78,7 +83,7 @@ struct ProposalQueue {
     mutating func close(at version: Version, ceiling: Version) {
         let payload = ProposalPayload(
             version: version, ceiling: ceiling, touchesCatalog: batchTouchesCatalog, batch: batch.tail)
-        let packing = batch.isWhole ? nil : Packing(payload, batch)
+        let packing = batch.isWhole ? nil : Packing(payload, batch, shipped)
         inFlight.append(
             InFlight(position: openPosition, payload: payload, byteCount: batch.byteCount, packing: packing))
         closedCount += 1
@@ -86,6 +91,8 @@ struct ProposalQueue {
         openPosition += 1
         batch = PiecedBatch()
         batchTouchesCatalog = false
+        // This entry deletes their pieces.
+        shipped = []
     }
 
     /// What ``takeClosed()`` would have to do, if that takes long.

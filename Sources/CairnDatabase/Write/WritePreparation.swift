@@ -52,8 +52,7 @@ struct WritePreparation: Sendable {
         var prepared = known
         prepared.hasReaders = true
         if case .statement(let need) = purpose, let work = need.work {
-            prepared.done = prepared.done.filter { $0.key >= need.statement }
-            prepared.done[need.statement, default: [:]].merge(need.earlier) { $1 }
+            prepared.keepWork(of: need)
             prepared.done[need.statement, default: [:]][work.kind] = try work.run(options, interruption, isOverdue)
         } else if case .statement(let need) = purpose {
             try meter.run { () throws in try prepare(need, &prepared) }

@@ -9,6 +9,10 @@ public struct WriteShare {
     let bytesMax: Int
     /// Whether a document of ``largeDocumentBytes`` or more may be written now.
     let takesLargeDocument: Bool
+    /// Whether such a document may go ahead in pieces, which takes longer.
+    package var mayShip = true
+    /// Whether the next share waits until the pieces of this one are applied.
+    package var awaitsPieces = false
 
     public static let largeDocumentBytes = GroupRequest.largeDocumentBytes
 

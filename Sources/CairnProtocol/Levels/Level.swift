@@ -15,9 +15,11 @@ public struct Level: RawRepresentable, Hashable, Comparable, Sendable, CustomStr
     public static let transactions = Level(rawValue: 3)
     /// Groups keep logs of changes for streams.
     public static let changeStreams = Level(rawValue: 4)
+    /// Large documents go through the log in pieces, ahead of the entries that write them.
+    public static let shipments = Level(rawValue: 5)
 
     /// The levels that this build can work at.
-    public static let known = first...changeStreams
+    public static let known = first...shipments
 
     public static func < (left: Level, right: Level) -> Bool { left.rawValue < right.rawValue }
 

@@ -118,7 +118,7 @@ extension Engine {
         switch kind {
         case .flush:
             // Done before the next memtable is half full, there is never a second one that waits.
-            return view.frozen.count > 1 ? 1 : 2 * Double(view.active.byteCount) / Double(options.memtableBytesMax)
+            return view.frozen.count > 1 ? 1 : 2 * Double(view.active.byteCount) / Double(activeBytesMax)
         case .compaction:
             let waiting = view.tables.levels[0].count - options.level0Trigger
             let picker = CompactionPicker(options: options)

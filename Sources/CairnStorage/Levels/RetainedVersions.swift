@@ -6,6 +6,12 @@ struct RetainedVersions: Sendable {
     let horizon: UInt64
     /// Ascending.
     let pins: [UInt64]
+    /// Of keys that begin so, nothing is needed that is superseded.
+    var transientPrefix: [UInt8]?
+
+    func hasHistory(_ key: BorrowedBytes) -> Bool {
+        transientPrefix?.withBorrowedBytes { $0.commonPrefixLength(with: key) < $0.count } ?? true
+    }
 
     func isNeeded(_ version: UInt64, supersededAt superseded: UInt64) -> Bool {
         if superseded > horizon { return true }

@@ -108,7 +108,8 @@ struct TableMerge {
             let isRepeated = supersededAt == version
             var end = supersededAt
             if let deleted = all.oldest(over: source.key, after: version) { end = min(end ?? .max, deleted) }
-            if !isRepeated, end.map({ retained.isNeeded(version, supersededAt: $0) }) ?? true {
+            let isNeeded = end.map { retained.isNeeded(version, supersededAt: $0) && retained.hasHistory(key.view) }
+            if !isRepeated, isNeeded ?? true {
                 if source.kind == .delete, isBottom {
                     pending.append((version, end != nil))
                 } else {

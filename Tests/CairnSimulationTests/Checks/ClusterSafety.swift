@@ -1,6 +1,8 @@
 import CairnRaft
 import CairnReplication
 
+@testable import struct CairnDatabase.ProposalPayload
+
 /// Watches what all nodes say and do, and says when a promise of Raft is broken.
 ///
 /// - Election safety: a term has one leader, and a node one vote in it, over restarts too.
@@ -39,6 +41,7 @@ final class ClusterSafety {
     private(set) var lastApplied: [GroupID: LogIndex] = [:]
     private var newLeaders: [Place] = []
     private(set) var entriesApplied = 0
+    private(set) var entriesWithGaps = 0
 
     init(simulation: Simulation) { self.simulation = simulation }
 
@@ -53,6 +56,7 @@ final class ClusterSafety {
             }
             expected = expected.next
             entriesApplied += 1
+            if entry.kind == .normal, ProposalPayload.hasGaps(entry.payload) { entriesWithGaps += 1 }
             var hash: UInt64 = 0xCBF2_9CE4_8422_2325
             entry.payload.withUnsafeBytes { bytes in
                 for byte in bytes { hash = (hash ^ UInt64(byte)) &* 0x0000_0100_0000_01B3 }

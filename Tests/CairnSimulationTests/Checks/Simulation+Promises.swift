@@ -12,6 +12,7 @@ extension Simulation {
 
     func verify() {
         if plan.transactions { checkTransactions() }
+        if violation == nil, plan.ships { checkPiecesAreGone() }
         if violation == nil { checkContents() }
         if violation == nil { readEverything() }
         if violation == nil { checkLedger() }
@@ -31,6 +32,13 @@ extension Simulation {
         workload.transactions?.check(asking: ask)
         // That took time, in which a change of members may have begun that was asked for before the faults ended.
         if violation == nil { awaitLevel() }
+    }
+
+    private func checkPiecesAreGone() {
+        let areGone = pump(limit: Self.answerLimit) {
+            !machines.compactMap(\.process).flatMap(\.groups.values).contains(where: \.database.hasOrphanedPieces)
+        }
+        if areGone { awaitLevel() } else { fail("liveness: pieces are left\n\(description)") }
     }
 
     /// Replicas that applied the same hold the same, byte for byte.

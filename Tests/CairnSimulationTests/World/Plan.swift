@@ -49,9 +49,11 @@ struct Plan {
     var transactionsMakeCollections = false
     /// Whether change streams are watched too. Not drawn.
     var streams = false
+    /// Whether ordinary documents go ahead in pieces, as those of megabytes do. Not drawn.
+    var ships = false
 
     /// The level at which the cluster is from its start; nil where nodes find it.
-    var level: Level? { streams ? .changeStreams : transactions ? .transactions : nil }
+    var level: Level? { ships ? .shipments : streams ? .changeStreams : transactions ? .transactions : nil }
 
     init() {}
 

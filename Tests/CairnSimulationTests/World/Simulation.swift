@@ -106,6 +106,11 @@ final class Simulation {
             databaseOptions.entriesOfDocumentAtOnce = seed % 3 == 0 ? 2 : 0
             databaseOptions.writesAppliedAtOnce = 12
         }
+        if plan.ships {
+            databaseOptions.shippedBytesMin = seed % 3 == 0 ? 24 : 48
+            databaseOptions.bytesCopiedAtOnce = databaseOptions.shippedBytesMin
+            databaseOptions.pieceBytes = seed % 3 == 0 ? 100 : 40
+        }
         routerOptions.transactionNanoseconds = 600_000_000
         databaseOptions.routerSilenceMillisecondsMax = 600
         if seed % 3 == 0 { databaseOptions.transactionPartWrites = 2 }

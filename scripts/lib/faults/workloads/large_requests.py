@@ -14,7 +14,8 @@ STATEMENTS = 1_000
 ORDERED_STATEMENTS = 100
 # Each of these looks at all documents that there are, in all groups.
 SEARCHES = 30
-LARGE_BYTES = 1 << 20
+# From so many on, a document that does not compress goes through the log in pieces.
+LARGE_BYTES = 2 << 20
 # So that they are part of the load and not all of it.
 ONE_IN = 25
 KEPT = 4
@@ -25,7 +26,7 @@ SETTLED_SECONDS = 3.0
 class LargeRequests(Workload):
     name = "large-requests"
     about = ("bulk writes of up to a thousand $inc that upsert, by _id or by a field without an index, updateMany and "
-             "deleteMany of what they made, and $push into a document of a megabyte")
+             "deleteMany of what they made, and $push into a document of 2 MiB")
     clients = 3
 
     def act(self, client, elapsed):
@@ -38,7 +39,7 @@ class LargeRequests(Workload):
             load, name = loads.pop(0)
             client.record("unload", load, name, lambda: client.db[name].delete_many({"load": load}).deleted_count)
         elif choice < 0.2:
-            value, blob = client.fresh(), bson.Binary(bytes(LARGE_BYTES))
+            value, blob = client.fresh(), bson.Binary(client.random.randbytes(LARGE_BYTES))
             client.record("push", client.name, value, lambda: client.db.large_documents.update_one(
                 {"_id": client.name}, {"$push": {"values": value}, "$setOnInsert": {"blob": blob}}, upsert=True).acknowledged and None)
         elif choice < 0.5 and loads:
