@@ -6,7 +6,7 @@ public struct DataGroupOptions: Hashable, Sendable {
     /// that entries grow with the load instead of multiplying.
     public var entriesInFlight = 2
     /// Batches of the node's log on their way to the disk above which requests gather: the disk takes one at a time,
-    /// and what waits for it anyway may as well become one entry and one message. They gather for 5 ms at most.
+    /// and what waits for it anyway may as well become one entry and one message. After 5 ms a flush takes them.
     public var logBatchesInFlight = 2
     /// Bytes of gathered requests above which an entry goes out however many are in flight, and without waiting for the
     /// requests behind them: followers and disks work on it while those are evaluated. Smaller entries cost more than

@@ -39,7 +39,7 @@ import Testing
         try follower.validate()
     }
 
-    @Test func F02_noWayToWriteALargeDocumentMakesALargeEntry() throws {
+    @Test func F02_insertsUpdatesAndImagesOfLargeDocumentsMakeShortEntries() throws {
         let set: Value = ["$set": ["noise": noise(9), "n": 4]]
         let writes: [(GroupOperation, Document, [Document])] = [
             (.insert, [:], [["_id": 0, "n": 0], large(1), large(2)]),
