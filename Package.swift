@@ -286,8 +286,8 @@ if Context.environment["CAIRN_FOR_FUZZING"] == "1" {
         .executableTarget(
             name: "fuzzer",
             dependencies: [
-                "CairnBSON", "CairnFiles", "CairnProtocol", "CairnQuery", "CairnRaft", "CairnReplication",
-                "CairnSecurity", "CairnSimulator", "CairnStorage", "CairnWire",
+                "CairnBSON", "CairnDatabase", "CairnFiles", "CairnProtocol", "CairnQuery", "CairnRaft",
+                "CairnReplication", "CairnSecurity", "CairnSimulator", "CairnStorage", "CairnWire",
             ],
             path: "Tests/Fuzzer", swiftSettings: testSettings + [.unsafeFlags(["-parse-as-library"])]))
 }

@@ -140,6 +140,21 @@ import Testing
         }
     }
 
+    @Test func aFollowerGoesOnFromASnapshotBetweenAnyTwoPieces() throws {
+        try group.finish(group.request(.insert, [:], [large(1)]))
+        let sender = try TestGroup(options: group.options)
+        for (number, entry) in group.log.enumerated() {
+            sender.log.append(entry)
+            try sender.applyAll()
+            sender.flush()
+            _ = try sender.engine.checkpoint(into: "/snapshot\(number)")
+            let follower = try TestGroup(files: sender.files, directory: "/snapshot\(number)", options: group.options)
+            #expect(try follower.pieceCount() == sender.pieceCount())
+            try group.applyAll(to: follower.database)
+            #expect(try follower.database.contentHash() == group.database.contentHash(), "after \(number)")
+        }
+    }
+
     @Test func piecesThatAreUsedGetIntoNoTable() throws {
         try group.finish(group.request(.insert, [:], [large(1)]))
         group.flush()
@@ -173,6 +188,15 @@ import Testing
         #expect(read.holdsRoom)
         try group.finish(request, from: read.run().preparedWrite)
         #expect(try group.find([:]) == [large(1)] && longestEntry < 100_000)
+    }
+
+    @Test func aTabletThatLacksAPieceCountsAsDamaged() throws {
+        try group.finish(group.request(.insert, [:], [large(1)]))
+        let follower = try TestGroup(options: group.options)
+        follower.log = group.log
+        follower.log.remove(at: follower.log.count - 3)
+        let error = #expect(throws: DatabaseError.self) { try follower.applyAll() }
+        #expect(error?.storage?.code == .corruption && follower.database.damage != nil)
     }
 
     @Test func anEntryWithoutItsPiecesOrWithDamagedGapsIsAnError() throws {

@@ -8,7 +8,9 @@ struct Subject: Sendable {
     var words: [String] = []
     let read: @Sendable (ArraySlice<UInt8>) -> Void
 
-    static let all = ["wire": wire, "bson": bson, "login": login, "query": query, "peers": peers, "files": files]
+    static let all = [
+        "wire": wire, "bson": bson, "login": login, "query": query, "peers": peers, "files": files, "entries": entries,
+    ]
 }
 
 private let subject: Subject = {

@@ -3,6 +3,7 @@ import CairnProtocol
 import CairnRaft
 import CairnSimulator
 
+@testable import CairnDatabase
 @testable import CairnFiles
 @testable import CairnReplication
 @testable import CairnStorage
@@ -53,6 +54,19 @@ extension Subject {
         try? readLog(bytes)
         let keyring = bytes + withUnsafeBytes(of: CRC32C.checksum(bytes).littleEndian, Array.init)
         _ = try? KeyringFile(decoding: Array(keyring), master: master(), path: "")
+    }
+
+    /// The payloads of a group's log entries.
+    static let entries = Subject {
+        let value = ShippedValue(bytes: ArraySlice(repeating: 7, count: 600), shipment: .zero, offset: 0)
+        var batch = PiecedBatch()
+        batch.put([1], sharing: value.bytes)
+        var payload = ProposalPayload(version: .zero, ceiling: .zero, touchesCatalog: true, batch: WriteBatch())
+        return [payload.encode(batch), payload.encode(batch, without: [value])]
+    } read: { bytes in
+        // An entry may rightly unpack to more than the fuzzer is allowed to allocate.
+        guard ProposalPayload.batchByteCount(of: bytes) < 1 << 20 else { return }
+        _ = ProposalDescription.lines(of: bytes, showsKeys: true)
     }
 
     private static let logKind = RecordLogHeader.Kind("FUZZ")

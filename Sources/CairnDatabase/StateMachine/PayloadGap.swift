@@ -99,7 +99,9 @@ extension Engine {
             let piece: ArraySlice<UInt8>?
             do { piece = try get(key) } catch { throw DatabaseError(error) }
             guard let piece, !piece.isEmpty, piece.count <= gap.byteCount - done else {
-                throw DatabaseError(.corruption, "a log entry lacks its piece (\(KeyDescription.text(of: key[...])))")
+                // The entry has passed its checksum, so this is damage of the tablet, which a snapshot mends.
+                let name = KeyDescription.text(of: key[...])
+                throw DatabaseError(StorageError(.corruption, "the tablet lacks a piece of a log entry (\(name))"))
             }
             bytes += piece
             done += piece.count
