@@ -22,6 +22,8 @@ final class LoopReaderPool: ReaderPool {
     /// One at a time is what a loop that is busy itself has others do. With more, the threads would take turns, and the
     /// loop would have nothing to do.
     private static let underWayMax = 1
+    /// With it four threads weigh less than one loop, and each about twice as much as one of a long query.
+    private static let queryNiceness: Int32 = 7
 
     init(
         threads: NIOThreadPool, longThreads: NIOThreadPool, lookupThreads: NIOThreadPool? = nil,
@@ -46,7 +48,11 @@ final class LoopReaderPool: ReaderPool {
     func run<Outcome: Sendable>(
         _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
     ) {
-        run(work, on: threads, then: completion)
+        let yielding: @Sendable () -> Outcome = {
+            Self.yieldToOthers(by: Self.queryNiceness)
+            return work()
+        }
+        run(yielding, on: threads, then: completion)
     }
 
     func runLookup<Outcome: Sendable>(
