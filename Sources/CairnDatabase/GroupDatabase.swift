@@ -75,6 +75,8 @@ public final class GroupDatabase {
 
     /// The term of the last applied entry; 0 before the first.
     public private(set) var appliedTerm: UInt64 = 0
+    /// How many keys the last applied entry with a payload has written.
+    package private(set) var writesOfLastEntry = 0
 
     /// Whether the totals of collections are right.
     private(set) var totalsTrust = TotalsTrust()
@@ -142,6 +144,7 @@ public final class GroupDatabase {
             note(error)
             throw DatabaseError(wrapping: error)
         }
+        writesOfLastEntry = decoded.batch.count
         if catalog.hasPieces { notePieces(in: noted) }
         evaluator?.applied(version: decoded.version)
         for (id, record) in staging.records {

@@ -13,13 +13,17 @@ extension DataGroup {
     func share(of waiting: Waiting, beginningAt now: UInt64) -> WriteShare? {
         guard group != .meta else { return nil }
         let awaitsPieces = waiting.isLarge && pacesPieces(of: waiting, at: now)
-        let isShort = awaitsPieces || largeWritePace.hasBystander(at: now)
+        let isShort = awaitsPieces || largeWritePace.hasBystander(at: now, groups: groupCount(of: waiting))
         var share = WriteShare(
             now: readClock,
             endsAt: now &+ (isShort ? LargeWritePace.shortShareNanoseconds : LargeWritePace.shareNanoseconds),
             bytesMax: isShort ? LargeWritePace.shortShareBytes : .max, takesLargeDocument: takesLargeDocument)
         (share.mayShip, share.awaitsPieces) = (largeWritePace.hasSeenSmallRequest(at: now), awaitsPieces)
         return share
+    }
+
+    private func groupCount(of waiting: Waiting) -> Int {
+        database.descriptor(of: waiting.request.collection)?.chunks.count ?? 1
     }
 
     /// Whether a write sends pieces, and has the time to leave room between them for somebody who came after it.
@@ -56,7 +60,7 @@ extension DataGroup {
         // A pause is not made longer, or writes that keep coming would starve those that wait.
         guard !isPausing else { return }
         guard !waiting.request.isForCopy else { return }
-        let groups = database.descriptor(of: waiting.request.collection)?.chunks.count ?? 1
+        let groups = groupCount(of: waiting)
         guard let end = largeWritePace.pause(afterShareFrom: began, to: ended, bytes: bytes, groups: groups),
             end > ended
         else { return }

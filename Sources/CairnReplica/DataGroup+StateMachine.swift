@@ -37,7 +37,7 @@ extension DataGroup: ReplicatedStateMachine {
             if !role.isLeader, group != .meta,
                 GroupDatabase.bytesWritten(by: entry.payload) < LargeWritePace.smallEntryBytes
             {
-                largeWritePace.noteSmallEntry(at: clock.nanoseconds)
+                largeWritePace.noteSmallEntry(writes: database.writesOfLastEntry, at: clock.nanoseconds)
             }
         case .empty: try database.applyEmpty(index: index, term: term)
         case .configuration: try database.applyConfiguration(index: index, term: term, payload: entry.payload)

@@ -21,10 +21,14 @@ public final class LargeWritePace {
     static let piecePauseNanosecondsMax: UInt64 = 50_000_000
     /// An entry that writes less is taken for that of a small request.
     static let smallEntryBytes = 4 << 10
+    /// One with more keys may be a share of a large deletion, and two of those would pause for each other.
+    static let smallEntryWrites = 16
 
     /// Large writes that have begun and have no answer yet.
     var underWay = 0
     private var bystanderUntil: UInt64 = 0
+    /// The same for one of whom this loop sees only the log entries.
+    private var distantBystanderUntil: UInt64 = 0
     /// The last sign of a small request, here or at another leader, whether a large write was under way or not.
     private var smallRequestAt: UInt64?
     private var formerSmallRequestAt: UInt64?
@@ -49,20 +53,26 @@ public final class LargeWritePace {
     }
 
     /// Notes that another node has written little. Its clients wait for this node's log, too.
-    func noteSmallEntry(at now: UInt64) { smallRequestAt = now }
+    func noteSmallEntry(writes: Int, at now: UInt64) {
+        smallRequestAt = now
+        if underWay > 0, writes <= Self.smallEntryWrites { distantBystanderUntil = now &+ Self.bystanderNanoseconds }
+    }
 
     /// Whether somebody has asked for little a moment ago, and after `start`.
     func hasSeenSmallRequest(at now: UInt64, after start: UInt64 = 0) -> Bool {
         smallRequestAt.map { $0 > start && now < $0 &+ Self.bystanderNanoseconds } ?? false
     }
 
-    func hasBystander(at now: UInt64) -> Bool { now < bystanderUntil }
+    /// - Parameter groups: of the large write's collection. With several, a small entry may be a part of that write.
+    func hasBystander(at now: UInt64, groups: @autoclosure () -> Int) -> Bool {
+        now < bystanderUntil || (now < distantBystanderUntil && groups() == 1)
+    }
 
     /// When a group may go on after a share; nil for at once. Pauses follow each other, so that groups take turns.
     ///
     /// - Parameter groups: of the collection. They do their shares side by side, and this node follows them, too.
     func pause(afterShareFrom began: UInt64, to ended: UInt64, bytes: Int, groups: Int) -> UInt64? {
-        guard hasBystander(at: ended) else { return nil }
+        guard hasBystander(at: ended, groups: groups) else { return nil }
         // A share that took longer has waited for the processor, or has the bytes to show for it.
         let work = min(ended &- began, Self.shareNanoseconds)
         let pause = work &* UInt64(min(groups, Self.groupsMax)) &+ UInt64(bytes) &* Self.byteNanoseconds

@@ -70,6 +70,17 @@ import Testing
         #expect(group.replica.largeWritePace.underWay == 0)
     }
 
+    @Test(arguments: [3, 100]) func F01_aLargeWritePausesForAnotherLeadersEntryOfFewKeys(writes: Int) throws {
+        let pace = group.replica.largeWritePace
+        insert(0..<400)
+        pace.noteSmallEntry(writes: writes, at: clock.nanoseconds)
+        #expect(!pace.hasBystander(at: clock.nanoseconds, groups: 6))
+        try group.settle()
+        #expect(answers.isEmpty == (writes == 3))
+        try finish()
+        #expect(answers == [400])
+    }
+
     @Test func F03_aStatementThatIsCutByTheClockChangesEachDocumentOnce() throws {
         insert(0..<400)
         try finish()
@@ -185,12 +196,12 @@ import Testing
     }
 
     private func beginShipment(ofDocument id: Int, budgetMilliseconds: UInt32 = 0) {
-        group.replica.largeWritePace.noteSmallEntry(at: clock.nanoseconds)
+        group.replica.largeWritePace.noteSmallEntry(writes: 1, at: clock.nanoseconds)
         insertLarge(id, budgetMilliseconds: budgetMilliseconds)
     }
 
     @Test(arguments: [true, false]) func F02_aLargeDocumentIsOneEntryWhereThatHoldsNobodyUp(compresses: Bool) throws {
-        if compresses { group.replica.largeWritePace.noteSmallEntry(at: clock.nanoseconds) }
+        if compresses { group.replica.largeWritePace.noteSmallEntry(writes: 1, at: clock.nanoseconds) }
         let before = group.proposals
         insertLarge(0, compresses: compresses)
         try group.settle()
@@ -258,6 +269,6 @@ import Testing
         #expect(pace.pause(afterShareFrom: now - 1_000, to: now, bytes: 0, groups: 3) == now + 4_000)
         let longest = pace.pause(afterShareFrom: now, to: now, bytes: 1 << 30, groups: 1)
         #expect(longest == now + LargeWritePace.pauseNanosecondsMax)
-        #expect(!pace.hasBystander(at: now + LargeWritePace.bystanderNanoseconds))
+        #expect(!pace.hasBystander(at: now + LargeWritePace.bystanderNanoseconds, groups: 1))
     }
 }

@@ -127,6 +127,17 @@ class Beside:
                 return list(found.values())
         raise AssertionError("no database of a hundred is where the first one is")
 
+    def pick_distant(self):
+        """A node that does not lead the group of `db`, as a URI, and a database whose group it leads."""
+        leaders = self.cluster.leaders()
+
+        def leader(name):
+            self.client[name].stones.insert_one({})
+            return leaders[int(self.client.config.databases.find_one({"_id": name})["primary"][1:])]
+
+        name = next(name for name in map("bystander{}".format, range(100)) if leader(name) != leader("much"))
+        return [f"mongodb://{self.cluster.addresses[leader(name) - 1]}", name]
+
     def terms(self):
         """Group -> its term, which a new leader raises."""
         terms = {}
@@ -167,15 +178,16 @@ class Beside:
         return max(sizes)
 
     @contextlib.contextmanager
-    def bystander(self, what):
+    def bystander(self, what, is_distant=False):
         """Works while the body does, and says afterwards how it was."""
         if not self.is_settled:
             self.settle()
+        place = self.pick_distant() if is_distant else [self.cluster.uri, *self.databases]
         for process in self.processes():
             (process / "clear_refs").write_text("5")  # the peak counts from now on
         terms, resident = self.terms(), self.memory("VmRSS")
         with subprocess.Popen(
-            [sys.executable, __file__, self.cluster.uri, *self.databases], text=True,
+            [sys.executable, __file__, *place], text=True,
             stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
             assert process.stdout.readline() == "ready\n"
             began = time.monotonic()
@@ -263,6 +275,14 @@ def test_F01_upserts_by_a_field_without_an_index_into_an_empty_collection(beside
     with beside.bystander(f"{count} upserts without an index"):
         db.documents.bulk_write([UpdateOne({"key": n}, {"$inc": {"v": 1}}, upsert=True) for n in range(count)])
     assert db.documents.count_documents({"v": 1}) == count
+
+
+def test_F01_a_load_beside_a_client_that_its_leader_never_sees(beside, db):
+    noise = random.Random(1)
+    documents = [{"_id": n, "text": noise.randbytes(1_000)} for n in range(size(20_000, 100_000))]
+    with beside.bystander(f"{len(documents)} documents of 1 KB, seen from another node", is_distant=True):
+        db.documents.insert_many(documents)
+    assert db.documents.count_documents({}) == len(documents)
 
 
 def test_F01_a_bulk_write_of_everything(beside, db):
