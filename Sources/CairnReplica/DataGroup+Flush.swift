@@ -130,7 +130,9 @@ extension DataGroup {
     private var mayGoOn: Bool { room.countForTurn > 0 && !isPausing && !database.hasMuchUnderWay }
 
     /// Whether what waited may go on now. Whatever else the loop has done in this turn, something gets done.
-    private func hasTime(since began: UInt64) -> Bool { clock.nanoseconds &- began < Self.flushNanoseconds }
+    private func hasTime(since began: UInt64) -> Bool {
+        clock.nanoseconds &- began < min(Self.flushNanoseconds, clock.share(at: began))
+    }
 
     private static let flushNanoseconds: UInt64 = 2_000_000
 
@@ -206,7 +208,8 @@ extension DataGroup {
     private func runParked() {
         guard room.waitsForTerm, database.isLeading else { return }
         let began = clock.nanoseconds
-        while hasTime(since: began), let waiting = room.nextForTerm(now: clock.nanoseconds) {
+        while hasTime(since: began), case let now = clock.nanoseconds, let waiting = room.nextForTerm(now: now) {
+            defer { clock.noteStep(since: now, waiting: room.countForTerm) }
             if let reason = interruption(of: waiting) ?? lateness(of: waiting) {
                 finish(waiting, .failure(reason))
             } else {

@@ -29,8 +29,9 @@ extension DataGroup {
     }
 
     private func resumeReads() {
-        while let read = readsPutOff.popNext(now: clock.nanoseconds) {
+        while case let now = clock.nanoseconds, let read = readsPutOff.popNext(now: now) {
             read.resume(self)
+            clock.noteStep(since: now, waiting: readsPutOff.count)
             if clock.isTurnOver { break }
         }
         comesBackToReads = false

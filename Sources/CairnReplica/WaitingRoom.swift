@@ -118,6 +118,8 @@ struct WaitingRoom {
 
     var waitsForTerm: Bool { !forTerm.isEmpty }
 
+    var countForTerm: Int { forTerm.count }
+
     mutating func nextForTerm(now: UInt64) -> Waiting? { forTerm.popNext(now: now) }
 
     var countForTurn: Int { forTurn.count }

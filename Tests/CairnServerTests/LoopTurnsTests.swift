@@ -64,7 +64,22 @@ import Testing
         #expect(steps.map(\.name).filter { $0 != newcomer } == Array(0..<herd))
         #expect(steps.prefix(25).contains { $0.name == newcomer })
         #expect(Dictionary(grouping: steps, by: \.turn).values.allSatisfy { $0.count <= 20 })
+        // Once they are known as a herd, each has a turn of its own.
+        #expect(Set(steps[40..<120].map(\.turn)).count == 80)
         try await group.shutdownGracefully()
+    }
+
+    @Test(arguments: [(1_000, 500, true), (1_000, 10, false), (30, 500, false)] as [(UInt64, Int, Bool)])
+    func F08_onlyManyCostlyStepsAreAHerd(microseconds: UInt64, waiting: Int, isHerd: Bool) {
+        var (watch, now) = (HerdWatch(), UInt64(0))
+        for step in 1...200 {
+            // Now and then the loop loses its processor.
+            let began = now
+            now += step % 50 == 0 ? 20_000_000 : microseconds * 1_000
+            watch.noteStep(from: began, to: now, waiting: waiting)
+        }
+        #expect(watch.hasHerd(at: now) == isHerd)
+        #expect(!watch.hasHerd(at: now + HerdWatch.memoryNanoseconds))
     }
 
     @Test func whatOneShareLeavesWaitsBehindTheSharesOfOthers() async throws {

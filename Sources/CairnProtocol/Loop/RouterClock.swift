@@ -15,6 +15,12 @@ public protocol RouterClock: AnyObject {
     /// has to.
     var isTurnOver: Bool { get }
 
+    /// After how many nanoseconds a turn is over.
+    func share(at now: UInt64) -> UInt64
+
+    /// Notes a step that was taken from a queue in which so many still wait. Many costly ones make turns shorter.
+    func noteStep(since began: UInt64, waiting: Int)
+
     /// Runs `work` on the caller's loop once that has looked at its sockets and timers, and what waits likewise has had
     /// its turn; never before this call has returned. This is how long work is cut: do as much as ``isTurnOver``
     /// allows, and leave the rest here.
@@ -31,6 +37,10 @@ public protocol RouterClock: AnyObject {
 extension RouterClock {
     /// Where time does not pass during work, no turn is ever over.
     public var isTurnOver: Bool { false }
+
+    public func share(at now: UInt64) -> UInt64 { .max }
+
+    public func noteStep(since began: UInt64, waiting: Int) {}
 
     public func afterOthers(_ work: @escaping () -> Void) { schedule(afterNanoseconds: 0, work) }
 

@@ -18,6 +18,8 @@ public final class JointReader {
     private let readers: (any ReaderPool)?
 
     private var waiting: [Waiting] = []
+    /// Reads that have their version and have not begun.
+    private var dueCount = 0
     /// Whether a round is under way, or about to begin.
     private var isAsking = false
     /// The newest version that a leader had, when that was newer than what it was to close.
@@ -135,6 +137,7 @@ public final class JointReader {
             guard let self else { return }
             guard let shares else { return end(round, .unavailable("the replicas of this node are behind")) }
             round.isOver = true
+            dueCount += round.reads.count
             begin()
             // What the next round asks is to be on its way while these read.
             carryOut(round.reads[...], shares, at: round.version, afterPause: isAsking)
@@ -162,7 +165,10 @@ public final class JointReader {
             }
         }
         let wanted = shares.filter { read.request.groups.contains($0.group) }
+        let began = clock.nanoseconds
         carryOut(read, wanted, at: version)
+        dueCount -= 1
+        clock.noteStep(since: began, waiting: dueCount + waiting.count)
         carryOut(reads.dropFirst(), shares, at: version, afterPause: true)
     }
 

@@ -77,6 +77,12 @@ final class LoopClock: RouterClock {
 
     var isTurnOver: Bool { turns.isOver(now: nanoseconds) }
 
+    func share(at now: UInt64) -> UInt64 { turns.share(at: now) }
+
+    func noteStep(since began: UInt64, waiting: Int) {
+        turns.herdWatch.noteStep(from: began, to: nanoseconds, waiting: waiting)
+    }
+
     func afterOthers(_ work: @escaping () -> Void) {
         turns.afterOthers { [self] in
             work()

@@ -18,6 +18,8 @@ import Synchronization
 final class LoopTurns {
     /// How long work may keep the loop to itself.
     static let nanosecondsMax: UInt64 = 3_000_000
+    /// The same beside a herd; see ``HerdWatch``.
+    private static let herdNanosecondsMax: UInt64 = 500_000
 
     private let eventLoop: any EventLoop
     /// When the present turn began to work; 0 while it has not.
@@ -33,6 +35,7 @@ final class LoopTurns {
     private var backlogEnd: UInt64?
     /// With so many steps in the backlog no more are put off: the loop is slow to read its sockets instead.
     private static let backlogMax = 100_000
+    var herdWatch = HerdWatch()
     /// Whether somebody tells this object of the ends of turns; without, it has to guess.
     private var isObserved = false
     private var isScheduled = false
@@ -68,17 +71,20 @@ final class LoopTurns {
         turns.began = LoopClock.monotonicNanoseconds
     }
 
+    /// How long work may keep the loop to itself at present.
+    func share(at now: UInt64) -> UInt64 { herdWatch.hasHerd(at: now) ? Self.herdNanosecondsMax : Self.nanosecondsMax }
+
     /// Whether the turn has had its share, so that what can wait has to.
     func isOver(now: UInt64) -> Bool {
         begin(now: now)
-        return now &- began > Self.nanosecondsMax
+        return now &- began > share(at: now)
     }
 
     /// Whether the turn is so long that even new requests have to wait, as when thousands of sockets are ready at once.
     /// It is well past the share: requests that are taken in together go into one log entry.
     func isOverdue(now: UInt64) -> Bool {
         begin(now: now)
-        return isObserved && now &- began > 5 * Self.nanosecondsMax
+        return isObserved && now &- began > 5 * share(at: now)
     }
 
     /// The same for the calling loop.
@@ -131,7 +137,7 @@ final class LoopTurns {
         if !backlog.isEmpty, case let lane = lane(), lane.isOfOneKind, backlog.hasLane(lane) { return true }
         let now = LoopClock.monotonicNanoseconds
         // A step that has waited is not sent back to the end for what it leads to, unless that is much.
-        return backlogEnd.map { now > $0 + Self.nanosecondsMax } ?? isOverdue(now: now)
+        return backlogEnd.map { now > $0 + share(at: now) } ?? isOverdue(now: now)
     }
 
     /// Runs a step of a request in a later turn, behind those of its lane.
@@ -149,11 +155,12 @@ final class LoopTurns {
     /// The backlog has a share of its own, or new requests would leave it one step a turn.
     private func workOffBacklog() {
         var now = LoopClock.monotonicNanoseconds
-        let end = now + Self.nanosecondsMax
+        let end = now + share(at: now)
         backlogEnd = end
         for _ in 0..<backlog.count {
             backlog.popNext(now: now)?()
-            now = LoopClock.monotonicNanoseconds
+            let began = exchange(&now, with: LoopClock.monotonicNanoseconds)
+            herdWatch.noteStep(from: began, to: now, waiting: backlog.count)
             if now > end { break }
         }
         backlogEnd = nil

@@ -88,7 +88,8 @@ extension NodeLoop {
         guard !connection.isProceeding else { return }
         if !connection.waiting.isEmpty {
             connection.isProceeding = true
-            let end = clock.nanoseconds + LoopTurns.nanosecondsMax
+            let now = clock.nanoseconds
+            let end = now + clock.turns.share(at: now)
             while connection.isReady, let message = connection.dequeue() {
                 begin(message, on: connection)
                 if clock.nanoseconds > end { break }
