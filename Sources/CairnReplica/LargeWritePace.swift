@@ -27,7 +27,7 @@ public final class LargeWritePace {
     /// Large writes that have begun and have no answer yet.
     var underWay = 0
     private var bystanderUntil: UInt64 = 0
-    /// The same for one of whom this loop sees only the log entries.
+    /// Until when a bystander is expected of whom this loop sees only the log entries.
     private var distantBystanderUntil: UInt64 = 0
     /// The last sign of a small request, here or at another leader, whether a large write was under way or not.
     private var smallRequestAt: UInt64?

@@ -1,7 +1,7 @@
 /// Whether a loop works off a herd of costly requests.
 ///
-/// A single write needs about eight turns of three loops, and waits in each for the herd's share. So beside such a herd
-/// turns are short. Cheap steps keep the usual ones: they gain much from sharing system calls and log entries.
+/// A single write needs several turns of three loops, and waits in each for the herd's share. So beside such a herd
+/// turns are short. Cheap steps keep the usual ones, in which they share system calls and log entries.
 struct HerdWatch {
     static let waitingMin = 64
     static let costlyNanoseconds: UInt64 = 125_000
