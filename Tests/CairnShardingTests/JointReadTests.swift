@@ -165,6 +165,27 @@ struct JointReadTests {
         #expect(observed.closed <= before + 2 * 6)
     }
 
+    @Test func F08_ofAnotherCollectionDoNotWaitForAHerd() async throws {
+        try await fill(60)
+        _ = try await cluster.insert("others", [["_id": 1, "a": 3]])
+        var seen: [GroupRequest] = []
+        cluster.onRequest = { request, _ in if !request.groups.isEmpty { seen.append(request) } }
+        for name in ["things", "others"] { _ = try await cluster.all(name, filter: ["a": 3]) }
+        try #require(seen.count == 2)
+
+        cluster.clock.nanosecondsOfReading = 20_000
+        var answered: [Int?] = []
+        for request in Array(repeating: seen[0], count: 300) + [seen[1]] {
+            cluster.call(request, to: GroupID(1), at: NodeID(rawValue: 1), deadline: .max) {
+                answered.append(try? $0.get().documents.count)
+            }
+        }
+        // It is the last of its collection.
+        _ = try await cluster.all("things", filter: ["a": 3])
+        #expect(answered.count { $0 == 9 } == 300)
+        #expect(try #require(answered.firstIndex(of: 1)) < 50)
+    }
+
     @Test func areLeftToTheGroupsForAWhileWhenAGroupDoesNotAnswer() async throws {
         try await fill(60)
         cluster.losesRequest = { request, group in request.operation == .closeVersion && group.rawValue == 3 }

@@ -18,14 +18,16 @@ public final class JointReader {
     private let readers: (any ReaderPool)?
 
     private var waiting: [Waiting] = []
-    /// Reads that have their version and have not begun.
-    private var dueCount = 0
+    /// Reads that have their version and have not begun. Those of all rounds have one share of the loop together.
+    private var due = FairQueue<CollectionID, Due>()
+    /// Whether they are being carried out, or will be after a pause.
+    private var isReading = false
     /// Whether a round is under way, or about to begin.
     private var isAsking = false
     /// The newest version that a leader had, when that was newer than what it was to close.
     private var newest = Version(rawValue: 0)
 
-    /// Reads that wait; one more is refused, and its router asks the groups.
+    /// Reads that have not begun; one more is refused, and its router asks the groups.
     private static let waitingMax = 10_000
     /// How long a round may take. Who waited in vain asks the leaders, which have more patience.
     private static let patienceNanoseconds: UInt64 = 100_000_000
@@ -37,6 +39,13 @@ public final class JointReader {
     private struct Waiting {
         let request: GroupRequest
         let completion: (Result<GroupReply, GroupFailure>) -> Void
+    }
+
+    private struct Due {
+        let read: Waiting
+        /// Of all groups of its round.
+        let shares: [GroupShare]
+        let version: Version
     }
 
     /// The reads that go by one version.
@@ -74,7 +83,8 @@ public final class JointReader {
     /// this returns: with the whole result, with ``GroupReply/isUnfinished``, or with a refusal. Except for a query's
     /// own errors the groups can be asked one by one then.
     public func execute(_ request: GroupRequest, completion: @escaping (Result<GroupReply, GroupFailure>) -> Void) {
-        guard request.operation == .find || request.operation == .aggregate, waiting.count < Self.waitingMax,
+        guard request.operation == .find || request.operation == .aggregate,
+            waiting.count + due.count < Self.waitingMax,
             // Each of them is asked, so what a peer may name is bounded by what there is.
             request.groups.count <= leaders.groupCount
         else {
@@ -137,10 +147,14 @@ public final class JointReader {
             guard let self else { return }
             guard let shares else { return end(round, .unavailable("the replicas of this node are behind")) }
             round.isOver = true
-            dueCount += round.reads.count
+            for read in round.reads {
+                due.append(Due(read: read, shares: shares, version: round.version), to: read.request.collection)
+            }
             begin()
+            guard !isReading else { return }
+            isReading = true
             // What the next round asks is to be on its way while these read.
-            carryOut(round.reads[...], shares, at: round.version, afterPause: isAsking)
+            if isAsking { pause() } else { read(forNanoseconds: 0) }
         }
     }
 
@@ -152,24 +166,30 @@ public final class JointReader {
 
     // MARK: - Reading
 
-    /// Carries them out one after the other. Between them the loop sends what the next round asks, and answers what
-    /// others do.
-    private func carryOut(
-        _ reads: ArraySlice<Waiting>, _ shares: [GroupShare], at version: Version, afterPause: Bool
-    ) {
-        guard let read = reads.first else { return }
-        guard !afterPause else {
-            return clock.schedule(afterNanoseconds: Self.pauseNanoseconds) { [self] in
-                // With several rounds under way one of their pauses is always over, and the turn would never end.
-                clock.runOrPutOff { [self] in carryOut(reads, shares, at: version, afterPause: false) }
-            }
-        }
-        let wanted = shares.filter { read.request.groups.contains($0.group) }
+    /// Lets the loop send what the next round asks, and answer what others do. Reads then go on for as long as that
+    /// took, or a busy loop would leave them one in each turn.
+    private func pause() {
         let began = clock.nanoseconds
-        carryOut(read, wanted, at: version)
-        dueCount -= 1
-        clock.noteStep(since: began, waiting: dueCount + waiting.count)
-        carryOut(reads.dropFirst(), shares, at: version, afterPause: true)
+        let goOn = { [self] in
+            let now = clock.nanoseconds
+            read(forNanoseconds: min(now &- began, clock.share(at: now)))
+        }
+        guard !clock.isTurnOver else { return clock.afterOthers(goOn) }
+        clock.schedule(afterNanoseconds: Self.pauseNanoseconds, goOn)
+    }
+
+    /// Carries out one read, and more until that time is over.
+    private func read(forNanoseconds time: UInt64) {
+        let began = clock.nanoseconds
+        var now = began
+        while let next = due.popNext(now: now) {
+            carryOut(next.read, next.shares.filter { next.read.request.groups.contains($0.group) }, at: next.version)
+            clock.noteStep(since: now, waiting: due.count + waiting.count)
+            now = clock.nanoseconds
+            if now &- began >= time { break }
+        }
+        isReading = !due.isEmpty
+        if isReading { pause() }
     }
 
     private func carryOut(_ waiting: Waiting, _ shares: [GroupShare], at version: Version) {

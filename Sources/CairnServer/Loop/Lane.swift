@@ -10,7 +10,7 @@ enum Lane: Hashable {
     case arrivals
     /// Those that came behind another one of their connection.
     case pipelined
-    /// What other threads have found, and joint reads after their pause.
+    /// What other threads have found.
     case results
     /// Tasks of the node itself, and of long messages.
     case tasks
