@@ -52,6 +52,35 @@ import Testing
         #expect(try group.find(["n": 1, "k": ["$gte": 0]]).count == 300)
     }
 
+    @Test(arguments: 1...5 as ClosedRange<UInt64>)
+    func F01_statementsThatWereLookedForTogetherSeeWhatEachOtherWrote(seed: UInt64) throws {
+        var options = GroupDatabaseOptions()
+        (options.changeCostAtOnce, options.stepsAtOnce) = (2_000, 2_000)
+        let group = try TestGroup(options: options)
+        try group.start()
+        var random = SeededGenerator(seed: seed)
+        // Each document's `k`, and how often it was changed. There are too many for a search where others wait.
+        var model = (0..<3_000).map { (k: $0, n: 0) }
+        _ = try group.run(group.request(.insert, [:], model.map { ["_id": Value($0.k), "k": Value($0.k), "n": 0] }))
+        var statements: [Document] = []
+        while statements.count < 400 {
+            let (from, to) = (Int.random(in: -8..<8, using: &random), Int.random(in: -8..<8, using: &random))
+            guard !model.contains(where: { $0.k == to }) else { continue }
+            statements.append(["q": ["k": Value(from)], "u": ["$set": ["k": Value(to)], "$inc": ["n": 1]]])
+            if let id = model.firstIndex(where: { $0.k == from }) { model[id] = (to, model[id].n + 1) }
+        }
+        let request = group.request(.update, [:], statements, session: .test(1, 1))
+        var prepared: PreparedWrite?
+        var foundTogether = 0
+        while try group.step(request, .cacheOnly, &prepared) == nil {
+            foundTogether = max(foundTogether, prepared?.found.count ?? 0)
+        }
+        #expect(foundTogether > 100)
+        for (id, (k, n)) in model.prefix(8).enumerated() {
+            #expect(try group.find(["_id": Value(id)]) == [["_id": Value(id), "k": Value(k), "n": Value(n)]])
+        }
+    }
+
     @Test func C11_theNextLeaderGoesOnWithTheStatementsThatAreLeft() throws {
         for seed in UInt64(1)...10 {
             var random = SeededGenerator(seed: seed)

@@ -4,6 +4,21 @@ import CairnQuery
 /// The statements of one write command: which of them a retry finds executed, what went wrong with which, and what the
 /// session has to remember.
 struct StatementRun {
+    /// A list for the reply. Each share adds a part of its own, and so need not copy what the earlier ones found.
+    private struct Findings {
+        private var earlier: [[Value]] = []
+        private var own: [Value] = []
+
+        init() {}
+
+        init(following last: Findings) { earlier = last.own.isEmpty ? last.earlier : last.earlier + [last.own] }
+
+        var isEmpty: Bool { earlier.isEmpty && own.isEmpty }
+        var all: [Value] { earlier.isEmpty ? own : earlier.flatMap { $0 } + own }
+
+        mutating func append(_ value: Value) { own.append(value) }
+    }
+
     private let statementIDs: [Int32]
     private(set) var record: SessionRecord?
     private let session: SessionID?
@@ -23,8 +38,8 @@ struct StatementRun {
     private var nModified = 0
     /// What each statement came to, `n` and `nModified` by turns, when the sender wants to know.
     private var each: [Int32]?
-    private var upserted: [Value] = []
-    private var errors: [Value] = []
+    private var upserted = Findings()
+    private var errors = Findings()
     private var failed: Set<Int> = []
 
     init(_ request: GroupRequest, session: SessionID?, record: SessionRecord?) {
@@ -74,8 +89,8 @@ struct StatementRun {
         n = earlier.n
         nModified = earlier.nModified
         each = earlier.each
-        upserted = earlier.upserted
-        errors = earlier.errors
+        upserted = Findings(following: earlier.upserted)
+        errors = Findings(following: earlier.errors)
         failed = earlier.failed
     }
 
@@ -148,7 +163,8 @@ struct StatementRun {
     func reply(counts: Bool) -> GroupReply? {
         guard !isPaused else { return nil }
         return GroupReply(
-            WriteReply(matched: n, modified: counts ? nModified : nil, upserted: upserted, errors: errors, each: each))
+            WriteReply(
+                matched: n, modified: counts ? nModified : nil, upserted: upserted.all, errors: errors.all, each: each))
     }
 }
 

@@ -45,6 +45,8 @@ final class Evaluator {
     private var collectionOfTransaction: CollectionState?
     /// What brings searches in applied state up to date.
     var recent = RecentRecords()
+    /// Those of them that the evaluation at hand compares its statements with.
+    var changedSinceSearch: ChangedRecords?
     /// What spares the checks of unique indexes long walks.
     var crowded = CrowdedValues()
     /// What brings the checks that other threads make of them up to date.
@@ -342,7 +344,7 @@ final class Evaluator {
         hasStatements = request.operation.isStatement
         let (mode, prepared) = isIndivisible ? (.any, nil) : (mode, prepared)
         self.prepared = prepared
-        defer { self.prepared = nil }
+        defer { (self.prepared, changedSinceSearch) = (nil, nil) }
         isBounded = mode == .cacheOnly || prepared?.hasReaders == true
         began = (openPosition, proposals.batch.count)
         self.mode = mode

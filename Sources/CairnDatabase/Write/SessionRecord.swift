@@ -32,18 +32,6 @@ struct SessionID: Hashable {
     var key: SystemKey { .session(high: high, low: low) }
 }
 
-/// What one statement of a retryable write did, as far as a retry has to be told.
-struct StatementResult: Hashable {
-    var n: Int32 = 1
-    var nModified: Int32 = 0
-    /// The `_id` that an upsert made.
-    var upserted: Value?
-    /// What findAndModify answered: its `value`, nil for null.
-    var image: Document?
-    /// Of a statement about many documents that is not done: the record that it has come to. See ``Evaluator/forEachMatch(of:in:_:_:_:_:change:)``.
-    var after: [UInt8]?
-}
-
 /// What a session's last retryable write did in this group, so that a retry is answered and not carried out again.
 ///
 /// ```
@@ -64,7 +52,7 @@ struct SessionRecord: Hashable {
     var isExpired = false
     /// Executed statements as sorted, disjoint, non-adjacent ranges.
     private(set) var executed: [ClosedRange<Int32>] = []
-    private(set) var results: [Int32: StatementResult] = [:]
+    private var results = StatementResults()
 
     init(transactionNumber: Int64, milliseconds: UInt64) {
         self.transactionNumber = transactionNumber
@@ -104,10 +92,12 @@ struct SessionRecord: Hashable {
     /// A client may give its statements negative numbers, too.
     private func isFence(_ entry: Int32) -> Bool { entry < 0 && !isExecuted(entry) }
 
+    private var fences: [Int32] { results.statements.prefix { $0 < 0 }.filter(isFence) }
+
     mutating func addFence(_ repetition: Repetition) {
         let entry = ~repetition.sender
         guard isFence(entry) else { return }
-        let others = results.keys.filter { isFence($0) && $0 != entry }
+        let others = fences.filter { $0 != entry }
         if others.count >= Self.fencesMax, let one = others.max() { results[one] = nil }
         results[entry] = StatementResult(n: repetition.number)
     }
@@ -115,7 +105,7 @@ struct SessionRecord: Hashable {
     /// Whether a later copy of a request may have been answered. A first copy names no sender, so any fence stops it:
     /// who still waits for that one sends it again.
     func isFenced(_ repetition: Repetition?) -> Bool {
-        guard let repetition else { return results.keys.contains(where: isFence) }
+        guard let repetition else { return !fences.isEmpty }
         return results[~repetition.sender].map { repetition.number < $0.n } ?? false
     }
 
@@ -129,7 +119,7 @@ struct SessionRecord: Hashable {
 
     /// Whether a statement about many documents of the collection has come a part of its way.
     func isUnderWay(in collection: CollectionID) -> Bool {
-        results.values.contains { $0.after?.starts(with: KeySpace.prefix(collection, .records)) == true }
+        results.statements.contains { results[$0]?.after?.starts(with: KeySpace.prefix(collection, .records)) == true }
     }
 
     /// The record that is left of one whose results are too old to keep.
@@ -143,18 +133,10 @@ struct SessionRecord: Hashable {
     var statements: [Int32] { executed.flatMap { Array($0) } }
 
     /// The first range that ends at or after `statement`.
-    private func rangeIndex(_ statement: Int32) -> Int {
-        var low = 0
-        var high = executed.count
-        while low < high {
-            let middle = (low + high) / 2
-            if executed[middle].upperBound < statement { low = middle + 1 } else { high = middle }
-        }
-        return low
-    }
+    private func rangeIndex(_ statement: Int32) -> Int { executed.partitionPoint { $0.upperBound >= statement } }
 
     func encoded() -> [UInt8] {
-        var writer = ByteWriter(reserving: 32 + executed.count * 8 + results.count * 24)
+        var writer = ByteWriter(reserving: 32 + executed.count * 8 + results.byteCount)
         writer.append(1 as UInt8)
         writer.append(isExpired ? 1 : 0 as UInt8)
         writer.append(transactionNumber)
@@ -164,23 +146,7 @@ struct SessionRecord: Hashable {
             writer.append(range.lowerBound)
             writer.append(range.upperBound)
         }
-        writer.append(UInt32(results.count))
-        // In order, so that the same state has the same bytes.
-        for statement in results.keys.sorted() {
-            guard let result = results[statement] else { continue }
-            writer.append(statement)
-            writer.append(result.n)
-            writer.append(result.nModified)
-            writer.append(
-                (result.upserted == nil ? 0 : 1) | (result.image == nil ? 0 : 2) | (result.after == nil ? 0 : 4)
-                    as UInt8)
-            if let upserted = result.upserted { writer.append(Document([("", upserted)]).bytes) }
-            if let image = result.image { writer.append(image.bytes) }
-            if let after = result.after {
-                writer.append(UInt32(after.count))
-                writer.append(after[...])
-            }
-        }
+        results.append(to: &writer)
         return writer.bytes
     }
 
@@ -210,24 +176,7 @@ struct SessionRecord: Hashable {
             }
             executed.append(first...last)
         }
-        for _ in 0..<(try reader.count(ofAtLeast: 13)) {
-            let statement = try reader.integer(Int32.self)
-            var result = StatementResult()
-            result.n = try reader.integer(Int32.self)
-            result.nModified = try reader.integer(Int32.self)
-            let flags = try reader.integer(UInt8.self)
-            if flags & 1 != 0 { result.upserted = try reader.document(validating: true).compacted()[""] }
-            if flags & 2 != 0 { result.keep(image: try reader.document(validating: true)) }
-            if flags & 4 != 0 { result.after = Array(try reader.slice(count: try reader.count(ofAtLeast: 1))) }
-            results[statement] = result
-        }
+        results = try StatementResults(from: &reader)
         try reader.expectEnd()
-    }
-}
-
-extension StatementResult {
-    /// Keeps a copy, for the document may be a slice of a block. A large one is most of its block.
-    mutating func keep(image: Document) {
-        self.image = image.byteCount < WriteShare.largeDocumentBytes ? image.compacted() : image
     }
 }

@@ -158,6 +158,8 @@ struct RecentRecords {
     private var older = Keys()
     /// What was written up to this position may not be here any more.
     private var forgotten: TipPosition = 0
+    /// Counts the keys that it was told of.
+    private(set) var notedCount = 0
 
     private static let countMax = 8_192
     private static let bytesMax = 1 << 20
@@ -171,7 +173,16 @@ struct RecentRecords {
             younger.removeAll()
         }
         younger.append(key, at: position)
+        notedCount += 1
     }
+
+    /// The last keys that it was told of; nil when they are not at hand.
+    func last(_ count: Int) -> [[UInt8]]? {
+        guard count <= younger.entries.count else { return nil }
+        return younger.entries.indices.suffix(count).map { Array(younger.key(at: $0)) }
+    }
+
+    func knowsAll(after position: TipPosition) -> Bool { position >= forgotten }
 
     /// Takes in that records were written at `position` which it is not told of.
     mutating func forget(through position: TipPosition) { forgotten = max(forgotten, position) }
@@ -179,7 +190,7 @@ struct RecentRecords {
     /// The records of a collection that were written after `position`; nil when that is not known, or when there are
     /// many.
     func changed(in prefix: [UInt8], after position: TipPosition) -> Set<[UInt8]>? {
-        guard position >= forgotten else { return nil }
+        guard knowsAll(after: position) else { return nil }
         var changed: Set<[UInt8]> = []
         for keys in [younger, older] {
             for index in keys.entries.indices.reversed() {
@@ -216,13 +227,19 @@ extension Evaluator {
         return meter.isSpent ? .unknown : try result.get()
     }
 
+    private func changedRecords(of collection: CollectionState, after since: TipPosition) -> ChangedRecords? {
+        let prefix = KeySpace.prefix(collection.id, .records)
+        if let transaction { return ChangedRecords(in: prefix, after: since, of: transaction.recent) }
+        if changedSinceSearch?.renew(in: prefix, after: since, of: recent) != true {
+            changedSinceSearch = ChangedRecords(in: prefix, after: since, of: recent)
+        }
+        return changedSinceSearch
+    }
+
     private func catchUp(
         _ found: FoundRecords, _ filter: Filter, _ sort: SortSpecification?, in collection: CollectionState
     ) throws -> Confirmation {
-        let prefix = KeySpace.prefix(collection.id, .records)
-        guard let changed = (transaction?.recent ?? recent).changed(in: prefix, after: found.since) else {
-            return .unknown
-        }
+        guard let changed = changedRecords(of: collection, after: found.since) else { return .unknown }
         let view = view
         var best: (sortKey: [UInt8], key: [UInt8], document: Document)?
         func consider(_ key: [UInt8], _ document: Document) throws {
@@ -235,18 +252,17 @@ extension Evaluator {
             best = (sortKey, key, document)
         }
         // One that nobody has written since matches as it did.
-        if let key = found.records.first(where: { !changed.contains($0) }) {
+        if let key = found.records.first(where: { !changed.keys.contains($0) }) {
             guard let bytes = try view.get(key[...]) else { return .unknown }
-            if changed.isEmpty || sort?.isEmpty ?? true { return .match(key: key, document: Document(trusted: bytes)) }
-            try consider(key, Document(trusted: bytes))
-        } else if let failure = found.failure, !changed.contains(failure.record) {
+            let document = Document(trusted: bytes)
+            if changed.keys.isEmpty || sort?.isEmpty ?? true { return .match(key: key, document: document) }
+            try consider(key, document)
+        } else if let failure = found.failure, !changed.keys.contains(failure.record) {
             throw failure.error
         } else if !found.isComplete {
             return .unknown
         }
-        for key in changed.sorted(by: { ByteOrder.compare($0, $1[...]) < 0 }) {
-            guard let bytes = try view.get(key[...]) else { continue }
-            let document = Document(trusted: bytes)
+        try changed.forEachDocument(in: view) { key, document in
             if try filter.isAlwaysTrue || filter.matches(document) { try consider(key, document) }
         }
         return best.map { .match(key: $0.key, document: $0.document) } ?? .nothing
