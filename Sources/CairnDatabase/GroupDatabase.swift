@@ -43,7 +43,7 @@ public final class GroupDatabase {
     public private(set) var damage: StorageError?
     /// Damage that reads of several groups met in this tablet.
     let damageMet = DamageMet()
-    private var horizon = Version(rawValue: 0)
+    private var horizon: HistoryHorizon
     /// Reused for keys of point reads.
     var keyScratch: [UInt8] = []
     var longShapes = LongShapes()
@@ -60,6 +60,7 @@ public final class GroupDatabase {
         self.group = group
         self.options = options
         cursors = CursorTable(options: options)
+        horizon = HistoryHorizon(historyMilliseconds: options.historyMilliseconds)
         keyScratch.reserveCapacity(256)
         catalog = Catalog(group: group)
         adopt(try readSystemSpace(of: engine))
@@ -150,7 +151,7 @@ public final class GroupDatabase {
         for (id, record) in staging.records {
             if staged.note(record, of: id, at: decoded.version) { evaluator?.release(id) }
         }
-        moveHorizon(decoded.version)
+        if let moved = horizon.moved(byApplying: decoded.version) { engine.setHistoryHorizon(moved) }
     }
 
     /// Notes an entry without a payload, as a leader's first is.
@@ -205,7 +206,7 @@ public final class GroupDatabase {
         cursors.removeAll(engine: self.engine)
         self.engine = engine
         damage = nil
-        horizon = Version(rawValue: 0)
+        horizon = HistoryHorizon(historyMilliseconds: options.historyMilliseconds)
         adopt(system)
     }
 
@@ -242,15 +243,11 @@ public final class GroupDatabase {
         appliedConfiguration = system.appliedConfiguration
     }
 
-    /// Lets the engine forget versions that are older than the history kept for readers.
-    private func moveHorizon(_ version: Version) {
-        let milliseconds = VersionClock.milliseconds(of: version)
-        guard milliseconds > options.historyMilliseconds else { return }
-        let new = VersionClock.version(milliseconds: milliseconds - options.historyMilliseconds)
-        // Once a second is often enough.
-        guard VersionClock.milliseconds(of: new) >= VersionClock.milliseconds(of: horizon) + 1_000 else { return }
-        horizon = new
-        engine.setHistoryHorizon(new)
+    /// To be called about once a second: frees what is older than the history, also where nothing is written any more.
+    package func reclaimSpace(_ context: EvaluationContext) {
+        guard let version = horizon.look(applied: engine.lastVersion, context) else { return }
+        engine.setHistoryHorizon(version)
+        engine.reclaimSpace()
     }
 
     // MARK: - Leader

@@ -59,6 +59,7 @@ extension DataGroup {
         freeClosedCursors()
         if let free = database.takeFreeingOfTables() { readers?.run(free) {} }
         database.checkBackgroundWork()
+        database.reclaimSpace(context)
         database.expireTransactions(context)
         endWatches(.late)
         expireDocuments()

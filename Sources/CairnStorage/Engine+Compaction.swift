@@ -12,7 +12,7 @@ extension Engine {
 
     /// Has the background compact, if there is something that may be compacted now.
     ///
-    /// - Parameter goesOn: A compaction asks for the next one, which does not happen after a failure.
+    /// - Parameter goesOn: A compaction or a timer asks for the next one, which does not happen after a failure.
     func scheduleCompaction(goesOn: Bool = false) {
         guard !options.disablesAutomaticCompaction, !hasFailed.load(ordering: .acquiring) else { return }
         let schedules = work.withLock { work in

@@ -62,7 +62,7 @@ extension Engine {
 
 extension Table {
     /// The part of its data, 0 to 1, that lies between two keys.
-    fileprivate func share(
+    func share(
         from lower: BorrowedBytes, to upper: BorrowedBytes, _ mode: ReadMode
     ) throws(StorageError) -> Double {
         let (beginsWithin, endsWithin) = (range.isAfter(lower), range.isBefore(upper))

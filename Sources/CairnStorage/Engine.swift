@@ -216,6 +216,8 @@ struct WorkState {
     var waitingAlone = 0
     /// Reads have spent on level 0 what merging it costs.
     var isLevel0PaidFor = false
+    /// The state in which ``Engine/reclaimSpace()`` last looked at the range deletions in memory.
+    var deletionsWeighedAt: (version: UInt64, flushedMark: UInt64) = (0, 0)
     /// The log's next segment is being made.
     var isPreparing = false
     var isClosing = false

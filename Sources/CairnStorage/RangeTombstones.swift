@@ -76,7 +76,7 @@ struct RangeTombstones: Sendable {
         }
     }
 
-    private func places(overlapping lower: [UInt8]?, _ upper: [UInt8]?) -> Range<Int> {
+    func places(overlapping lower: [UInt8]?, _ upper: [UInt8]?) -> Range<Int> {
         let first = lower?.withBorrowedBytes { firstPlace(endingAfter: $0) } ?? 0
         let end = upper.flatMap { upper in fragments[first...].firstIndex { !isOrderedBefore($0.from, upper) } }
         return first..<(end ?? fragments.count)

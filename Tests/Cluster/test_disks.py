@@ -193,6 +193,34 @@ def test_A41_full_disks_make_nodes_read_only_until_there_is_room_and_nothing_is_
         cluster.remove()
 
 
+def test_A41_a_drop_makes_room_on_disks_that_take_no_other_writes():
+    cluster = SmallDisks(CAIRN_STORAGE_MEMTABLE_BYTES=str(4 * MIB))
+    try:
+        cluster.up()
+        hill = cluster.client().hill
+        hill.stones.insert_one({})
+        for name, count in (("dropped", 400), ("emptied", 100)):
+            documents = [{"noise": os.urandom(100_000)} for _ in range(count)]
+            hill.create_collection(name, placement="single").insert_many(documents)
+        for number in (1, 2, 3):
+            # So that no merge is under way which holds room, and frees it later.
+            cluster.node(number).hill.command("compact", "dropped")
+        time.sleep(2)
+        for number in (1, 2, 3):
+            cluster.leave_free(number, 28 * MIB)
+        wait("all are low", lambda: all(cluster.space(n) == "low" for n in (1, 2, 3)))
+
+        hill.emptied.delete_many({})
+        hill.dropped.drop()
+        wait("there is room", lambda: all(cluster.space(n) == "ample" for n in (1, 2, 3)), seconds=200)
+        cluster.node(1).hill.command("compact", "emptied")
+        cluster.wait_for_room(hill.stones)
+        cluster.run("down")
+        assert sum(table.stat().st_size for table in data(cluster, 1).rglob("*.sst")) < MIB
+    finally:
+        cluster.remove()
+
+
 def test_A41_an_update_of_many_documents_that_fills_the_disks_changes_each_once_or_not_at_all():
     # What is in memory has to fit into the reserve.
     cluster = SmallDisks(CAIRN_STORAGE_MEMTABLE_BYTES=str(MIB))

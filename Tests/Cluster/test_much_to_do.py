@@ -586,6 +586,33 @@ def test_F06_changes_of_schema(beside, db):
         db.documents.drop()
 
 
+def table_bytes(beside):
+    """Of all nodes, with the tables that have no name any more and are still open."""
+    named = pathlib.Path(beside.cluster.directory).glob("node-*/data/**/*.sst")
+    sizes = {}
+    for path in itertools.chain(named, *(process.glob("fd/*") for process in beside.processes())):
+        with contextlib.suppress(FileNotFoundError):
+            if ".sst" in path.resolve().name:
+                status = path.stat()
+                sizes[status.st_ino] = status.st_size
+    return sum(sizes.values())
+
+
+@pytest.mark.skipif(not FULL, reason="waits for minutes; test_disks.py has a small drop")
+def test_F06_a_dropped_collection_gives_its_room_back(beside, db):
+    count, noise = 20_000, random.Random(6).randbytes(100_000)
+    fill(db.create_collection("documents", placement="single"), count, text=noise)
+    for address in beside.cluster.addresses:
+        raw_command(address, {"fsync": 1, "$db": "admin"}, seconds=120)
+    goal = table_bytes(beside) - 0.9 * beside.cluster.size * count * len(noise)
+    with beside.bystander(f"{count * len(noise) // MIB} MiB of a dropped collection are freed"):
+        db.documents.drop()
+        deadline = time.monotonic() + 300
+        while (left := table_bytes(beside)) > goal:
+            in_time(time.monotonic() < deadline, f"{left // MIB} MiB of tables are left")
+            time.sleep(0.5)
+
+
 def ask_without_reading(address, command, buffer=None):
     """A connection on which a question was sent; the kernel takes so many bytes of the answer before somebody reads."""
     sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "scripts/lib"))

@@ -26,6 +26,8 @@ protocol Memtable: AnyObject, Sendable {
     var separators: [[UInt8]] { get }
 
     var rangeTombstones: RangeTombstones { get }
+    /// O(1), whereas those may have to be cut first.
+    var hasRangeTombstones: Bool { get }
 
     /// No more inserts: from here on nothing needs a lock.
     func freeze()

@@ -120,6 +120,8 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
 
     var separators: [[UInt8]] { guarded { tree.separators } }
 
+    var hasRangeTombstones: Bool { hasRanges.load(ordering: .acquiring) }
+
     var rangeTombstones: RangeTombstones {
         guard hasRanges.load(ordering: .acquiring) else { return .empty }
         var result = RangeTombstones.empty
