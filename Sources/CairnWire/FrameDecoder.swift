@@ -19,6 +19,8 @@ public struct FrameDecoder: Sendable {
     /// The share of a message that has to be there before memory is taken for all of it, so that it is not copied again
     /// and again as it grows.
     private static let shareForRoom = 8
+    /// The array of a longer message is not kept for the few bytes that follow it.
+    private static let keptBytesMax = 1 << 20
 
     public init(messageBytesMax: Int = WireLimits.messageBytesMax) {
         self.messageBytesMax = messageBytesMax
@@ -66,7 +68,13 @@ public struct FrameDecoder: Sendable {
             return nil
         }
         hasRoom = false
-        defer { start += length }
-        return buffer[start..<(start + length)]
+        let message = buffer[start..<(start + length)]
+        start += length
+        if pendingByteCount == 0 || length > max(Self.keptBytesMax, pendingByteCount) {
+            // The next bytes may not come for hours, and the message is to be freed with its last user.
+            buffer = pendingByteCount == 0 ? [] : [UInt8](buffer[start...])
+            start = 0
+        }
+        return message
     }
 }

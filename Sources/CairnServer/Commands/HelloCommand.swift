@@ -44,7 +44,7 @@ enum HelloCommand {
                     code: .badValue,
                     message: "The client metadata document must be less than or equal to 512 bytes")
             }
-            connection.clientMetadata = client
+            connection.clientMetadata = client.compacted()
         }
         if case .array(let offered)? = invocation.body["compression"] {
             // The protocol has four.
