@@ -20,6 +20,7 @@ final class NodeShared: Sendable {
     let topology = NodeTopology()
     let profiler = Profiler()
     let connectionCount = ConnectionCount()
+    let requestRoom: Mutex<RequestRoom>
     let counters = OperationCounters()
     let startedAtNanoseconds = LoopClock.monotonicNanoseconds
     /// The command line, as `getCmdLineOpts` shows it.
@@ -47,6 +48,7 @@ final class NodeShared: Sendable {
         self.arguments = arguments
         self.logger = logger
         newestLayout = Mutex(layout)
+        requestRoom = Mutex(RequestRoom(bytesMax: configuration.requestBytesMax))
         longQueryHelpers = LongQueryHelpers(longQueryThreads)
         longQueryThreads.start()
     }

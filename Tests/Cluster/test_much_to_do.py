@@ -355,6 +355,21 @@ def test_F02_messages_of_48_mb_from_several_clients(beside, db):
     assert db.large.count_documents({}) == 3 * senders * rounds
 
 
+@pytest.mark.skipif(not FULL, reason="writes for minutes; test_long_messages.py has a small herd")
+@pytest.mark.largest_documents
+def test_F02_messages_of_48_mb_from_a_herd(beside, db):
+    noise = random.Random(2).randbytes(NEARLY_16_MIB)
+    senders = 45
+
+    def send(number):
+        with MongoClient(beside.cluster.uri) as client:
+            client.much.large.insert_many([{"_id": f"{number}/{part}", "text": noise} for part in range(3)])
+
+    with beside.bystander(f"{senders} messages of 48 MB at once"):
+        at_once(senders, send)
+    assert db.large.estimated_document_count() == 3 * senders
+
+
 @pytest.mark.largest_documents
 def test_F02_the_largest_documents(beside, db):
     count = size(4, 16)

@@ -32,6 +32,8 @@ node:
   event-loops: 1
   # Connections that clients may hold at once.
   connections: 10000
+  # Room for messages above 256 KiB that are being read or answered. Further ones wait.
+  # request-bytes: 256MiB
   # Whether tests may cut the node off from its peers and make its commands fail. Not for production.
   # test-commands: false
   # The newest level that the node says it knows. A lower one keeps the way back to an older release open.

@@ -28,6 +28,8 @@ node:
   event-loops: 1
   # Connections that clients may hold at once.
   connections: 10000
+  # Room for messages above 256 KiB that are being read or answered. Further ones wait.
+  # request-bytes: 256MiB
 
 raft:
   # Milliseconds between a leader's heartbeats (10 to 1,000).

@@ -14,6 +14,9 @@ enum MetricsPage {
         page.add(
             "cairn_client_unsent_bytes", .gauge, "Bytes of answers that clients have not taken.",
             shared.connectionCount.unsent.count)
+        let (held, waiting) = shared.requestRoom.withLock { ($0.heldBytes, $0.waitingCount) }
+        page.add("cairn_client_request_bytes", .gauge, "Bytes of long messages that are being read or answered.", held)
+        page.add("cairn_client_requests_waiting", .gauge, "Long messages that wait for room.", waiting)
         page.add(
             "cairn_resident_memory_bytes", .gauge, "Memory that the process holds.", MachineFacts.residentBytes())
         page.add(

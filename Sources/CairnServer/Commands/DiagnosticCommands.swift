@@ -185,6 +185,8 @@ enum DiagnosticCommands {
                 "totalCreated": .int64(Int64(connections.everOpened)),
                 // Bytes of answers that clients have not taken.
                 "unsentBytes": .int64(Int64(connections.unsent.count)),
+                "requestBytes": .int64(Int64(node.shared.requestRoom.withLock { $0.heldBytes })),
+                "waitingForRoom": .int32(Int32(node.shared.requestRoom.withLock { $0.waitingCount })),
             ],
             "opcounters": .document(node.shared.counters.document),
             "mem": ["bits": .int32(64), "resident": .int64(Int64(memory >> 20)), "supported": .bool(true)],

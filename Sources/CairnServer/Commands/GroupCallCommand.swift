@@ -34,6 +34,7 @@ enum GroupCallCommand {
         let usual = request.sequences.isEmpty ? GroupCallMessage.contents(of: request.body) : nil
         let fields = usual == nil ? checked : .success(GenericArguments())
         guard (try? node.admit(request, as: command, checked: fields, on: connection)) != nil else { return false }
+        connection.isRouting = true
         if let usual {
             call(usual.group, usual.request, for: request, on: connection, node: node)
         } else if case .binary(let payload)? = request.body.first?.value,

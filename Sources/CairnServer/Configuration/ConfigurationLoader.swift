@@ -11,7 +11,7 @@ public enum ConfigurationLoader {
     /// Every key that a file may hold.
     static let keys: Set<String> = [
         "node.id", "node.data", "node.listen", "node.event-loops", "node.connections", "node.test-commands",
-        "node.level",
+        "node.level", "node.request-bytes",
         "cluster.name", "cluster.nodes", "cluster.groups", "cluster.replicas",
         "cluster.rebuild-after-seconds", "cluster.spread-at-bytes",
         "raft.heartbeat-ms", "raft.election-timeout-ms", "raft.quiet-after-ms", "raft.log-bytes", "raft.log-entries",
@@ -90,6 +90,7 @@ public enum ConfigurationLoader {
         if let value = try reader.integer("node.event-loops") { result.eventLoops = value }
         if let value = try reader.integer("node.level") { result.level = value }
         if let value = try reader.integer("node.connections") { result.connectionsMax = value }
+        if let value = try reader.integer("node.request-bytes") { result.requestBytesMax = value }
         if let value = try reader.boolean("node.test-commands") { result.testCommandsEnabled = value }
         // Of no file: nobody keeps a bug in a configuration.
         if let names = try reader.string("defect") {

@@ -150,6 +150,8 @@ public struct NodeConfiguration: Sendable {
     public var redactsLog = false
     /// Connections that clients may hold at once.
     public var connectionsMax = 10_000
+    /// Bytes of long messages that clients may have in the node at once.
+    public var requestBytesMax = 256 << 20
     /// Whether the admin endpoint takes commands that break things on purpose (loopback only).
     public var testCommandsEnabled = false
     /// Deliberate bugs, for tests of the tests; see `CAIRN_DEFECT`.
@@ -266,6 +268,9 @@ public struct NodeConfiguration: Sendable {
             "\(passwordIterations) is not in 15000...1000000", "leave it out")
         try check(
             (1...1_000_000).contains(connectionsMax), "node.connections", "\(connectionsMax) is out of range",
+            "leave it out")
+        try check(
+            (1 << 20...1 << 40).contains(requestBytesMax), "node.request-bytes", "\(requestBytesMax) is out of range",
             "leave it out")
         try check(
             (1...256).contains(readerThreads), "storage.reader-threads", "\(readerThreads) is not in 1...256",

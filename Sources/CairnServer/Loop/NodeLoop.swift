@@ -207,6 +207,7 @@ actor NodeLoop {
 
     private func everySecond() {
         sessions.everySecond()
+        closeStalledSenders()
         if shared.users.mode == .require { dismissStrangers() }
         let hasIdleProcessors = clock.lookForIdleCores()
         host?.hasIdleProcessors = hasIdleProcessors

@@ -6,6 +6,11 @@ import NIOCore
 /// Names a client connection within its node.
 struct ConnectionID: Hashable, Sendable {
     let rawValue: UInt64
+
+    /// The bits above these say which loop has the connection.
+    static let numberBits: UInt64 = 40
+
+    var loopIndex: Int { Int(rawValue >> Self.numberBits) }
 }
 
 /// What a node remembers of one client connection. Confined to the connection's loop.
@@ -24,6 +29,12 @@ final class ClientConnection {
     /// Messages that came while an earlier one was being answered: answers keep the order of requests.
     private(set) var waiting: Deque<ArraySlice<UInt8>> = []
     private var waitingBytes = 0
+    /// The long message behind those, while it is incomplete.
+    var incoming: IncomingMessage?
+    var claim: RoomClaim?
+    /// Whether a routing client sends its calls here. Those of many callers share the connection, so none waits for
+    /// room; each group has a bound of its own for them.
+    var isRouting = false
     /// The operation being answered now.
     var current: Operation?
     /// What answers it.
@@ -74,8 +85,9 @@ final class ClientConnection {
         self.channel = channel
     }
 
-    /// Whether the next message may be begun: one at a time, and none while the client does not take its answers.
-    var isReady: Bool { !isAnswering && (isClosed || isWritable) }
+    /// Whether the next message may be begun: one at a time, and none while it waits for room or the client does not
+    /// take its answers.
+    var isReady: Bool { !isAnswering && (isClosed || isWritable) && claim != .waiting }
 
     func writabilityChanged() { isWritable = channel.isWritable }
 
@@ -94,7 +106,8 @@ final class ClientConnection {
     func adjustReading() {
         let isFull = waiting.count >= Self.waitingCountMax || waitingBytes >= Self.waitingBytesMax
         let hasRoom = waiting.count < Self.waitingCountMax / 2 && waitingBytes < Self.waitingBytesMax / 2
-        let isHeld = !isWritable || isEnding || (isThrottled ? !hasRoom : isFull)
+        let mayComplete = incoming == nil || isRouting || waiting.isEmpty && claim?.isGranted == true
+        let isHeld = !isWritable || isEnding || !mayComplete || (isThrottled ? !hasRoom : isFull)
         guard isHeld != isThrottled, !isClosed else { return }
         isThrottled = isHeld
         // It fails when the channel has just been closed.

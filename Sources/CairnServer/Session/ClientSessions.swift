@@ -16,6 +16,8 @@ final class ClientSessions {
     var longAnswers: [String: (byteCount: Int, at: NIODeadline)] = [:]
     /// Long answers that wait for room, in order.
     var answersWaiting: Deque<WaitingAnswer> = []
+    /// Connections that have room for a long message or wait for it, also closed ones whose writes have arrived.
+    var claimants: [ConnectionID: ClientConnection] = [:]
     var clusterTime = ClusterTime()
 
     /// Connections that were written to in this turn of the loop.
@@ -29,7 +31,7 @@ final class ClientSessions {
     /// - Parameter index: the loop's place among those of the node.
     init(loop index: Int) {
         // Numbers of connections are unique within the node, and say which loop has them.
-        nextConnection = UInt64(index) << 40 | 1
+        nextConnection = UInt64(index) << ConnectionID.numberBits | 1
     }
 
     func open(_ channel: any Channel) -> ConnectionID {

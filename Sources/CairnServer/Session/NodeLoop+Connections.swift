@@ -15,6 +15,8 @@ extension NodeLoop {
     func close(_ id: ConnectionID) {
         guard let connection = sessions.remove(id) else { return }
         connection.isClosed = true
+        connection.incoming = nil
+        if !connection.isAnswering, connection.waiting.isEmpty { releaseRoom(of: connection) }
         noteUnsent(of: connection)
         // A write goes on without its client, who may not even wait for an answer (`w: 0`). What is still being read
         // may be one.
@@ -29,7 +31,10 @@ extension NodeLoop {
         guard let connection = sessions.connections[id], !connection.isEnding else { return }
         sessions.traffic.requests += 1
         sessions.traffic.bytesIn += message.count
-        if connection.waiting.isEmpty, connection.isReady, !clock.turns.mustPutOff(in: .arrivals) {
+        if connection.incoming.take() != nil { connection.adjustReading() }
+        if connection.waiting.isEmpty, connection.isReady, !clock.turns.mustPutOff(in: .arrivals),
+            takeRoom(for: message, on: connection)
+        {
             return begin(message, on: connection)
         }
         connection.enqueue(message)
@@ -72,6 +77,7 @@ extension NodeLoop {
     /// Ends a connection with what it has sent: nobody can say to what the next answer would belong.
     private func drop(_ connection: ClientConnection) {
         while connection.dequeue() != nil {}
+        connection.incoming = nil
         connection.isEnding = true
         finish(connection)
     }
@@ -90,7 +96,8 @@ extension NodeLoop {
             connection.isProceeding = true
             let now = clock.nanoseconds
             let end = now + clock.turns.share(at: now)
-            while connection.isReady, let message = connection.dequeue() {
+            while connection.isReady, let message = connection.waiting.first, takeRoom(for: message, on: connection) {
+                _ = connection.dequeue()
                 begin(message, on: connection)
                 if clock.nanoseconds > end { break }
             }
@@ -98,10 +105,11 @@ extension NodeLoop {
             connection.isProceeding = false
             connection.adjustReading()
         }
+        claimRoomForIncoming(on: connection)
         if connection.isEnding, !connection.isAnswering, connection.waiting.isEmpty { finish(connection) }
     }
 
-    private func proceedInNextTurn(on connection: ClientConnection, in lane: Lane = .pipelined) {
+    func proceedInNextTurn(on connection: ClientConnection, in lane: Lane = .pipelined) {
         guard !connection.isPutOff else { return }
         connection.isPutOff = true
         clock.turns.putOff(in: lane) { [self] in
@@ -115,6 +123,7 @@ extension NodeLoop {
         guard let connection = sessions.connections[id] else { return }
         connection.writabilityChanged()
         noteUnsent(of: connection)
+        claimRoomForIncoming(on: connection)
         connection.adjustReading()
         if connection.isReady, !connection.waiting.isEmpty { proceedInNextTurn(on: connection) }
     }
@@ -248,6 +257,7 @@ extension NodeLoop {
         connection.current = nil
         connection.isAnswering = false
         connection.task = nil
+        releaseRoom(of: connection)
         if !connection.waiting.isEmpty, clock.isTurnOver { return proceedInNextTurn(on: connection) }
         proceed(on: connection)
     }

@@ -110,6 +110,10 @@ final class ClientChannelHandler: ChannelInboundHandler {
                 }
                 loop.assumeIsolated { $0.receive(message, on: connection) }
             }
+            if decoder.pendingByteCount >= IncomingMessage.shownBytes {
+                let pending = decoder.pending
+                loop.assumeIsolated { $0.noteIncoming(pending, on: connection) }
+            }
         } catch {
             isOver = true
             refuse(because: error, context: context)
