@@ -15,11 +15,12 @@ import Testing
 
     init() throws { try self.init(hasDisk: true) }
 
-    private init(hasDisk: Bool, memoryBytes: Int = 8 << 20) throws {
+    private init(hasDisk: Bool, memoryBytes: Int = 8 << 20, diskBytes: Int = 1 << 30) throws {
         memory = MemoryAccount(bytesMax: memoryBytes)
         var options = GroupDatabaseOptions()
         options.queryMemory = memory
-        folder = hasDisk ? try SpillFolder(in: "/node/spill", SimulatedFileSystem(seed: 5), reserveBytes: 0) : nil
+        let files = SimulatedFileSystem(seed: 5)
+        folder = hasDisk ? try SpillFolder(in: "/node/spill", files, bytesMax: diskBytes, reserveBytes: 0) : nil
         options.spill = folder
         group = try TestGroup(options: options)
         try group.start()
@@ -94,6 +95,47 @@ import Testing
         try group.run(group.request(.killCursors, ["cursors": .array(BSONArray(others))]))
         #expect(folder!.heldBytes == 0)
         #expect(memory.heldBytes == 0)
+    }
+
+    /// Its parsed form counts for more than all resting cursors may hold.
+    private static let longFilter: Document = ["r": ["$in": .array(BSONArray((0..<10_000).map { Value($0) }))]]
+
+    @Test(arguments: [GroupOperation.find, .aggregate], [0, 2])
+    func F07_aLongQueryGivesWayToItsResults(operation: GroupOperation, batchSize: Int) throws {
+        let filter = Value.document(Self.longFilter)
+        let body: Document = operation == .find ? ["filter": filter] : ["pipeline": [["$match": filter]]]
+        let (first, cursor) = try open(operation, body.appending("batchSize", Value(batchSize)))
+        #expect(folder!.heldBytes > 0)
+        try group.run(group.request(.insert, [:], [["_id": -1, "r": 1]]))
+        let found = try first + rest(of: cursor, batchSize: 170)
+        #expect(found.compactMap { $0["_id"]?.intExactly }.sorted() == Array(0..<Self.count))
+        #expect(folder!.heldBytes == 0)
+    }
+
+    @Test func F07_resultsFarLargerThanTheirQueryGoOnBehindThoseOnTheDisk() throws {
+        let wide: Value = ["$concat": .array(BSONArray(Array(repeating: "$p", count: 40)))]
+        let stages: Value = [["$match": .document(Self.longFilter)], ["$set": ["p": wide]]]
+        let (first, cursor) = try open(.aggregate, ["pipeline": stages, "batchSize": 2])
+        #expect(folder!.heldBytes > 0)
+        let found = try first + rest(of: cursor, batchSize: 170)
+        #expect(found.compactMap { $0["_id"]?.intExactly }.sorted() == Array(0..<Self.count))
+    }
+
+    @Test func F07_anErrorThatWasReadAheadComesInItsPlace() throws {
+        let quotient: Value = ["$divide": [1, ["$subtract": ["$_id", 500]]]]
+        let stages: Value = [["$match": .document(Self.longFilter)], ["$sort": ["_id": 1]], ["$set": ["q": quotient]]]
+        let (_, cursor) = try open(.aggregate, ["pipeline": stages, "batchSize": 2])
+        let more = group.request(.getMore, ["cursor": cursor, "batchSize": 300])
+        #expect(try group.run(more).documents.map { $0["_id"]?.intExactly } == Array(2..<302))
+        #expect(try group.error(more).message.contains("zero"))
+        #expect(folder!.heldBytes == 0)
+    }
+
+    @Test func F07_aLongQueryStaysWhereTheDiskIsFull() throws {
+        let other = try RestingCursorTests(hasDisk: true, diskBytes: 1)
+        let (first, cursor) = try other.open(.find, ["filter": .document(Self.longFilter), "batchSize": 2])
+        let found = try first + other.rest(of: cursor, batchSize: 170)
+        #expect(found.compactMap { $0["_id"]?.intExactly }.sorted() == Array(0..<Self.count))
     }
 
     @Test("keep what they have where there is no disk, and small queries have room all the same")

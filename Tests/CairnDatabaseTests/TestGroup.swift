@@ -125,7 +125,8 @@ final class TestGroup {
         prepared?.isWhole = false
         if case .deferred(let read) = evaluation.outcome {
             #expect((mode == .cacheOnly || prepared != nil) && !evaluation.wrote)
-            let outcome = read.run()
+            var outcome = read.run()
+            if let long = database.longRead(of: outcome) { outcome = long.run() }
             prepared = outcome.preparedWrite ?? prepared
             return database.conclude(outcome, context)
         }

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from bson import Binary
-from conftest import Cluster
+from conftest import AS_INSTALLED, Cluster
 from test_connections import MORE_TO_COME, Connection, any_message, compressed, message
 from timing import in_time
 
@@ -25,6 +25,7 @@ def node():
     cluster = Cluster(
         nodes=1,
         environment={
+            **AS_INSTALLED,
             "CAIRN_NODE_EVENT_LOOPS": "2",
             "CAIRN_NODE_REQUEST_BYTES": str(ROOM),
         },
@@ -100,6 +101,19 @@ def test_F07_an_idle_connection_keeps_nothing_of_its_last_message(
             session = {"id": Binary(os.urandom(16), 4)}
             reply = connect().ask({**command, "lsid": session, "comment": bytes(LONG)})
             assert reply["ok"] == 1
+
+
+def test_F07_idle_cursors_do_not_keep_their_long_queries(node, connect):
+    connection, count = connect(), 500
+    connection.ask({"insert": "few", "documents": [{"_id": n} for n in range(count)]})
+    wanted = {"_id": {"$in": list(range(100_000))}}
+    find = {"find": "few", "filter": wanted, "batchSize": 2}
+    with memory_grows_by_less_than(20 * LONG, node):
+        cursors = [connection.ask(find)["cursor"] for _ in range(40)]
+    for cursor in cursors:
+        rest = connection.ask({"getMore": cursor["id"], "collection": "few"})["cursor"]
+        found = cursor["firstBatch"] + rest["nextBatch"]
+        assert sorted(document["_id"] for document in found) == list(range(count))
 
 
 @pytest.mark.parametrize("pack", [bytes, compressed], ids=["plain", "compressed"])

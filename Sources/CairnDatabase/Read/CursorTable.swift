@@ -33,6 +33,8 @@ final class OpenCursor: Sendable {
         var laidDown: LaidDownDocuments?
         /// What it keeps in memory while it rests.
         var restingBytes = 0
+        /// About what its parsed query takes; 0 for a short one, and once it is freed.
+        var queryBytes: Int
 
         mutating func next() throws -> Document? {
             if let laidDown {
@@ -44,10 +46,23 @@ final class OpenCursor: Sendable {
             stream = nil
             return nil
         }
+
+        /// Gets rid of a long query by putting its results on the disk. It is tried once, for a price in proportion.
+        mutating func readAhead(into spill: any SpillStore) throws {
+            guard queryBytes > 0, !(stream is ResultsAhead), let source = stream, let run = try? spill.makeRun() else {
+                return
+            }
+            let ahead = ResultsAhead(of: source, in: run)
+            stream = ahead
+            let bytesMax = min(queryBytes * OpenCursor.bytesAheadPerByte, OpenCursor.bytesAheadMax)
+            try ahead.fill(bytesMax: bytesMax, stepsMax: queryBytes * OpenCursor.stepsAheadPerByte)
+            if ahead.isComplete { queryBytes = 0 }
+        }
     }
 
+    /// - Parameter queryLength: bytes of the request that `stream` was parsed from.
     init(
-        collection: CollectionID, version: Version, bytesMax: Int, isLong: Bool = false,
+        collection: CollectionID, version: Version, bytesMax: Int, isLong: Bool = false, queryLength: Int = 0,
         interruption: Interruption = Interruption(), memory: MemoryAccount? = nil, spill: (any SpillStore)? = nil,
         documentBytesMax: Int = Pipeline.answerBytesMax, stream: sending any DocumentStream
     ) {
@@ -59,13 +74,23 @@ final class OpenCursor: Sendable {
         self.isLong = isLong
         self.spill = spill
         self.documentBytesMax = documentBytesMax
-        reading = Mutex(Reading(stream: stream))
+        let queryBytes = queryLength > Self.unnoticedQueryLength ? queryLength * Self.parsedBytesPerByte : 0
+        reading = Mutex(Reading(stream: stream, queryBytes: queryBytes))
     }
 
     deinit { reading.withLock { memory?.endRest($0.restingBytes) } }
 
     /// A cursor may rest with so much, whatever others do: most have only the document that they know of.
     private static let unnoticedBytes = 16 << 10
+
+    /// A longer query counts for what a cursor holds: its filter and the bounds of its plan take about so many times
+    /// its length.
+    private static let unnoticedQueryLength = 4 << 10
+    private static let parsedBytesPerByte = 16
+    /// What it may cost to free a byte of those.
+    private static let bytesAheadPerByte = 16
+    private static let stepsAheadPerByte = 4
+    private static let bytesAheadMax = 256 << 20
 
     /// So many documents have room from the start.
     private static let usualCount = 16
@@ -114,7 +139,7 @@ final class OpenCursor: Sendable {
     @discardableResult
     func rest(mayWrite: Bool = true) throws -> Bool {
         try reading.withLock { reading in
-            let held = (reading.stream?.heldBytes ?? 0) + (reading.pending?.byteCount ?? 0)
+            let held = (reading.stream?.heldBytes ?? 0) + (reading.pending?.byteCount ?? 0) + reading.queryBytes
             guard let memory, held > Self.unnoticedBytes else { return true }
             if memory.mayRest(held) {
                 reading.restingBytes = held
@@ -127,6 +152,7 @@ final class OpenCursor: Sendable {
                 reading.laidDown = laidDown
                 reading.pending = nil
             }
+            try reading.readAhead(into: spill)
             // Time for an answer is no matter here: there is one.
             try WorkMeter(memory: memory, interruption: interruption).run { () throws in
                 try reading.stream?.rest(in: spill)

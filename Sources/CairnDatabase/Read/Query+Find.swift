@@ -25,8 +25,8 @@ extension Query {
     ) throws -> QueryResult {
         let cursor = OpenCursor(
             collection: collection.id, version: seen, bytesMax: options.replyBytesMax, isLong: isLong,
-            interruption: interruption, memory: options.queryMemory, spill: options.spill,
-            documentBytesMax: documentBytesMax, stream: stream)
+            queryLength: request.body.byteCount, interruption: interruption, memory: options.queryMemory,
+            spill: options.spill, documentBytesMax: documentBytesMax, stream: stream)
         let (documents, isExhausted) = try cursor.batch(count: batchSize ?? options.firstBatchDocuments)
         if isExhausted || isSingleBatch { return .firstBatch(documents, nil, version: cursor.version) }
         // Where others wait nothing is written.
