@@ -38,7 +38,7 @@ extension DataGroup {
         if read.isForLargeWrite {
             readers.runLargeWrite({ read.run(isOverdue: isOverdue) }, then: conclude)
         } else if read.isLong {
-            readers.runLong({ read.run(isOverdue: isOverdue) }, then: conclude)
+            readers.runLong(parsing: waiting.request.body.byteCount, { read.run(isOverdue: isOverdue) }, then: conclude)
         } else if read.isLookup {
             readers.runLookup({ read.run(isOverdue: isOverdue) }, then: conclude)
         } else {

@@ -20,7 +20,7 @@ final class NodeShared: Sendable {
     let topology = NodeTopology()
     let profiler = Profiler()
     let connectionCount = ConnectionCount()
-    let requestRoom: Mutex<RequestRoom>
+    let requestRoom: Mutex<RequestRoom<ConnectionID>>
     let counters = OperationCounters()
     let startedAtNanoseconds = LoopClock.monotonicNanoseconds
     /// The command line, as `getCmdLineOpts` shows it.
@@ -36,6 +36,9 @@ final class NodeShared: Sendable {
     /// for hours: the next takes turns with it, and does not wait for its end.
     let longQueryThreads = NIOThreadPool(numberOfThreads: 32)
     let longQueryHelpers: LongQueryHelpers
+    /// Routers have their own: they only look at a query, and must not wait for groups that carry others out.
+    let parsingOfRouters = ParsingRoom()
+    let parsingOfGroups = ParsingRoom()
     /// The data keys, once the folder is open; nil where data is in the clear.
     let dataKeys = Mutex<DataKeyUpkeep?>(nil)
 

@@ -1,13 +1,16 @@
 import CairnTestSupport
+import Synchronization
 import Testing
 
 @testable import CairnServer
 
 @Suite struct RequestRoomTests {
+    private typealias Room = RequestRoom<ConnectionID>
+
     private let ids = (0..<200).map { ConnectionID(rawValue: $0) }
 
     @Test func F07_messagesWaitInOrderOfArrival() {
-        var room = RequestRoom(bytesMax: 64 << 20)
+        var room = Room(bytesMax: 64 << 20)
         let granted = [40, 40, 10].indices.map { room.claim([40, 40, 10][$0] << 20, for: ids[$0]) }
         // The third would fit, and would keep the second out if its like kept coming.
         #expect(granted == [true, false, false])
@@ -16,7 +19,7 @@ import Testing
     }
 
     @Test func F07_whoLeavesTheLineMakesWay() {
-        var room = RequestRoom(bytesMax: 64 << 20)
+        var room = Room(bytesMax: 64 << 20)
         for (id, mebibytes) in zip(ids, [40, 40, 10]) { _ = room.claim(mebibytes << 20, for: id) }
         #expect(room.release(ids[1]) == [ids[2]])
         #expect(room.release(ids[1]) == [])
@@ -25,7 +28,7 @@ import Testing
 
     @Test(arguments: [(300_000, 48_000_000), (48_000_000, 300_000), (48_000_000, 2_000_000)])
     func F07_aFullRoomTakesAMessageOfAnotherLength(herd: Int, other: Int) {
-        var room = RequestRoom(bytesMax: 16 << 20)
+        var room = Room(bytesMax: 16 << 20)
         for id in ids.dropFirst() { _ = room.claim(herd, for: id) }
         #expect(room.waitingCount > 100)
         #expect(room.claim(other, for: ids[0]) == true)
@@ -35,9 +38,9 @@ import Testing
     func F07_theBoundHoldsAndEverybodyGetsRoom(seed: UInt64) {
         var random = SeededGenerator(seed: seed)
         let bytesMax = Int.random(in: 1...512, using: &random) << 20
-        let longest = RequestRoom.lengths + [96_000_000]
-        let bound = longest.reduce(bytesMax) { $0 + bytesMax / RequestRoom.parts + $1 }
-        var room = RequestRoom(bytesMax: bytesMax)
+        let longest = Room.lengths + [96_000_000]
+        let bound = longest.reduce(bytesMax) { $0 + bytesMax / Room.parts + $1 }
+        var room = Room(bytesMax: bytesMax)
         var (held, waiting) = ([ConnectionID: Int](), [ConnectionID: Int]())
         func release(_ id: ConnectionID) {
             (held[id], waiting[id]) = (nil, nil)
@@ -60,5 +63,18 @@ import Testing
         }
         while let id = ids.first(where: { held[$0] != nil }) { release(id) }
         #expect(waiting.isEmpty && room.heldBytes == 0)
+    }
+}
+
+@Suite struct ParsingRoomTests {
+    @Test func F04_longQueriesTakeTurnsAndShortOnesPassThem() {
+        let room = ParsingRoom(bytesMax: 24 << 20)
+        let started = Mutex<[(number: Int, release: @Sendable () -> Void)]>([])
+        for (number, kibibytes) in [10_000, 10_000, 10_000, 10_000, 200, 2_000].enumerated() {
+            room.admit(kibibytes << 10) { release in started.withLock { $0.append((number, release)) } }
+        }
+        #expect(started.withLock { $0.map(\.number) } == [0, 1, 4, 5])
+        for place in [1, 0] { started.withLock { $0[place].release }() }
+        #expect(started.withLock { $0.map(\.number) } == [0, 1, 4, 5, 2, 3])
     }
 }

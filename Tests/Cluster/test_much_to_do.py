@@ -555,6 +555,19 @@ def test_F04_long_lists(beside, db):
     assert sum("seen" in value for value in db.lists.find_one()["values"]) == 10_000
 
 
+def test_F04_long_lists_from_many_clients(beside, db):
+    clients, values = size(4, 24), list(range(size(50_000, 500_000)))
+    spread = db.create_collection("spread", placement="spread")
+    spread.create_index("n")
+    fill(spread, 2_000)
+
+    def ask(_):
+        assert spread.count_documents({"n": {"$in": values}}) == 2_000
+
+    with beside.bystander(f"{clients} clients with $in of {len(values)} values over all groups"):
+        at_once(clients, ask)
+
+
 def test_F05_many_names(beside, db):
     count, databases = size(1_200, 10_000), size(20, 1_000)
     with beside.bystander(f"{count} collections and {databases} databases"):

@@ -12,6 +12,11 @@ public protocol ReaderPool: AnyObject {
     func runLong<Outcome: Sendable>(
         _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void)
 
+    /// As ``runLong(_:then:)``, for work that parses a query of so many bytes. That takes many times as much memory, so
+    /// it may have to wait for others of its kind.
+    func runLong<Outcome: Sendable>(
+        parsing byteCount: Int, _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void)
+
     /// As ``run(_:then:)``, for the blocks of one document: kept apart, so that it does not wait behind searches that
     /// have yet to turn out long.
     func runLookup<Outcome: Sendable>(
@@ -35,6 +40,12 @@ extension ReaderPool {
         _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
     ) {
         run(work, then: completion)
+    }
+
+    public func runLong<Outcome: Sendable>(
+        parsing _: Int, _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
+    ) {
+        runLong(work, then: completion)
     }
 
     public func runLookup<Outcome: Sendable>(

@@ -179,7 +179,8 @@ final class NodeStorage: Sendable {
     func makeReaders(for loop: isolated NodeLoop) -> LoopReaderPool {
         LoopReaderPool(
             threads: readers, longThreads: loop.shared.longQueryThreads, lookupThreads: lookups,
-            largeWriteThreads: largeWrites, eventLoop: loop.eventLoop, clock: loop.clock)
+            largeWriteThreads: largeWrites, parsingRoom: loop.shared.parsingOfGroups, eventLoop: loop.eventLoop,
+            clock: loop.clock)
     }
 
     /// Opens the replica of a group, or makes it.

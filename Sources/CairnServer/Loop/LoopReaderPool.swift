@@ -13,6 +13,7 @@ final class LoopReaderPool: ReaderPool {
     private let lookupThreads: NIOThreadPool
     /// Those of `longThreads` where there are none.
     private let largeWriteThreads: NIOThreadPool
+    private let parsingRoom: ParsingRoom
     private let eventLoop: any EventLoop
     private let clock: LoopClock
     private let finished = FinishedReads()
@@ -27,12 +28,13 @@ final class LoopReaderPool: ReaderPool {
 
     init(
         threads: NIOThreadPool, longThreads: NIOThreadPool, lookupThreads: NIOThreadPool? = nil,
-        largeWriteThreads: NIOThreadPool? = nil, eventLoop: any EventLoop, clock: LoopClock
+        largeWriteThreads: NIOThreadPool? = nil, parsingRoom: ParsingRoom, eventLoop: any EventLoop, clock: LoopClock
     ) {
         self.threads = threads
         self.longThreads = longThreads
         self.lookupThreads = lookupThreads ?? threads
         self.largeWriteThreads = largeWriteThreads ?? longThreads
+        self.parsingRoom = parsingRoom
         self.eventLoop = eventLoop
         self.clock = clock
     }
@@ -103,6 +105,12 @@ final class LoopReaderPool: ReaderPool {
         runYielding(work, on: longThreads, then: completion)
     }
 
+    func runLong<Outcome: Sendable>(
+        parsing byteCount: Int, _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
+    ) {
+        runYielding(work, parsing: byteCount, on: longThreads, then: completion)
+    }
+
     func runLargeWrite<Outcome: Sendable>(
         _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
     ) {
@@ -110,17 +118,20 @@ final class LoopReaderPool: ReaderPool {
     }
 
     private func runYielding<Outcome: Sendable>(
-        _ work: @escaping @Sendable () -> Outcome, on threads: NIOThreadPool,
+        _ work: @escaping @Sendable () -> Outcome, parsing byteCount: Int = 0, on threads: NIOThreadPool,
         then completion: @escaping (Outcome) -> Void
     ) {
         let bound = NIOLoopBound((completion, clock), eventLoop: eventLoop)
-        threads.submit { [eventLoop] state in
-            guard state == .active else { return }
-            Self.yieldToOthers()
-            let outcome = work()
-            eventLoop.execute {
-                bound.value.1.runOrPutOff { bound.value.0(outcome) }
-                bound.value.1.afterWork()
+        parsingRoom.admit(byteCount) { [eventLoop] release in
+            threads.submit { state in
+                guard state == .active else { return }
+                Self.yieldToOthers()
+                let outcome = work()
+                release()
+                eventLoop.execute {
+                    bound.value.1.runOrPutOff { bound.value.0(outcome) }
+                    bound.value.1.afterWork()
+                }
             }
         }
     }

@@ -6,9 +6,11 @@ import CairnQuery
 extension Router {
     /// Does something on another thread, until the deadline or the end of the command at most.
     ///
+    /// - Parameter byteCount: of the query that it parses, if any.
     /// - Throws: what `work` throws; code 50 when it does not end in time, 11601 when the command is cancelled.
     func apart<Value: Sendable>(
-        _ context: CommandContext, _ work: @escaping @Sendable () throws(QueryError) -> Value
+        parsing byteCount: Int = 0, _ context: CommandContext,
+        _ work: @escaping @Sendable () throws(QueryError) -> Value
     ) async throws(QueryError) -> Value {
         let interruption = Interruption()
         let memory = options.queryMemory
@@ -17,6 +19,7 @@ extension Router {
             let clock = workers.monotonicClock
             return await withCheckedContinuation { continuation in
                 workers.runLong(
+                    parsing: byteCount,
                     {
                         let meter = WorkMeter(memory: memory, interruption: interruption) {
                             clock() >= context.deadline
@@ -62,7 +65,7 @@ extension Router {
         reading byteCount: Int, _ context: CommandContext, _ work: @escaping @Sendable () throws(QueryError) -> Value
     ) async throws(QueryError) -> Value {
         guard byteCount > options.argumentBytesAtOnce else { return try await hereOrApart(context, work) }
-        return try await apart(context, work)
+        return try await apart(parsing: byteCount, context, work)
     }
 
     /// Those of some documents that match a client's filter, however long or costly that is.
@@ -112,7 +115,7 @@ extension Router {
         guard filter.byteCount > options.argumentBytesAtOnce else {
             return try Targeting.targets(for: filter, in: descriptor, collation)
         }
-        return try await apart(context) { () throws(QueryError) in
+        return try await apart(parsing: filter.byteCount, context) { () throws(QueryError) in
             try Targeting.targets(for: filter, in: descriptor, collation)
         }
     }
@@ -129,7 +132,7 @@ extension Router {
         if filter.byteCount <= options.argumentBytesAtOnce {
             id = try Targeting.id(in: filter, collation)
         } else {
-            id = try await apart(context) { () throws(QueryError) in
+            id = try await apart(parsing: filter.byteCount, context) { () throws(QueryError) in
                 try Targeting.id(in: filter, collation)
             }
         }
