@@ -198,6 +198,7 @@ public final class Router {
         keepTransactions()
         hub.tick()
         let (now, idle) = (clock.nanoseconds, options.cursorIdleNanoseconds)
+        closeAtGroups(cursors.removeForgotten(now: now, queryBytesMax: options.cursorQueryBytesMax))
         clock.forEachInTurns(cursors.ids) { [weak self] id in
             if let cursor = self?.cursors.removeIfIdle(id, now: now, after: idle) { self?.closeAtGroups(cursor) }
         }

@@ -22,6 +22,8 @@ public struct RouterOptions: Sendable {
     public var cursorIdleNanoseconds: UInt64 = 600_000_000_000
     /// Open cursors of one router; one more is refused.
     public var cursorsMax = 10_000
+    /// Bytes of long commands whose parsed forms open cursors keep. Beyond them those are closed that nobody asks for.
+    public var cursorQueryBytesMax = 64 << 20
     /// The documents of one reply, together.
     public var replyBytesMax = 16 << 20
     /// The documents of a first batch that asks for no size, as MongoDB has it.

@@ -55,6 +55,31 @@ struct CursorTests {
         for number in 1...3 { #expect(cluster.group(number).replica.database.openCursorCount == 0) }
     }
 
+    @Test func F07_forgottenCursorsGiveUpTheLongQueriesThatARouterKeeps() async throws {
+        var options = RouterOptions()
+        options.cursorQueryBytesMax = 25_000
+        options.readsJointly = false
+        let cluster = try TestCluster(groups: 3, options: options)
+        _ = try await cluster.insert("a", (0..<500).map { ["_id": .int32($0)] })
+        let other: Value = ["_id": ["$ne": Value(String(repeating: "x", count: 10_000))]]
+        let kept: Document = ["aggregate": "a", "pipeline": [["$skip": 1], ["$match": other]], "cursor": [:]]
+        var ids: [Value] = []
+        // Only groups have the filter of the first one.
+        for command in [["find": "a", "filter": other], kept, kept, kept, kept] {
+            ids.append(try #require(try await cluster.ok(command)["cursor"]?.asDocument?["id"]))
+            cluster.clock.advance(nanoseconds: 1_000_000_000)
+        }
+        cluster.routers[0].tick()
+        #expect(cluster.routers[0].openCursors == 5)
+
+        cluster.clock.advance(nanoseconds: 20_000_000_000)
+        func more(_ place: Int) -> Document { ["getMore": ids[place], "collection": "a", "batchSize": 1] }
+        try await cluster.ok(more(1))
+        cluster.routers[0].tick()
+        for place in [2, 3] { try await cluster.fails(.cursorNotFound, more(place)) }
+        for place in [0, 1, 4] { try await cluster.ok(more(place)) }
+    }
+
     @Test func aScanOverGroupsSeesOneMoment() async throws {
         let cluster = try TestCluster(groups: 6)
         _ = try await cluster.insert("a", (0..<600).map { ["_id": .int32($0), "x": 0] })

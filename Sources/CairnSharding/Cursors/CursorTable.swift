@@ -23,6 +23,8 @@ struct CursorTable {
         var batches: Int64 = 1
         var documents: Int64 = 0
         var usedAtMilliseconds: Int64 = 0
+        /// Of its command, if that is long and the cursor keeps what was parsed from it.
+        var queryBytes = 0
     }
 
     /// Who opened a cursor, and how.
@@ -45,6 +47,8 @@ struct CursorTable {
     private var unclaimed: Set<Int64> = []
     /// When forgotten cursors may be searched for again. A search looks at every cursor, and a refusal has to be cheap.
     private var nextSearch: UInt64 = 0
+    /// The sum of the holdings'.
+    private var queryBytes = 0
     /// The loop whose cursors these are, by its place in the node.
     var place = 0
 
@@ -74,6 +78,7 @@ struct CursorTable {
     mutating func remove(_ id: Int64) -> RouterCursor? {
         guard let holding = cursors.removeValue(forKey: id) else { return nil }
         unclaimed.remove(id)
+        queryBytes -= holding.queryBytes
         if let session = holding.owner?.session.flatMap(Self.key) {
             sessions[session]?.cursors.remove(id)
             if sessions[session]?.cursors.isEmpty == true { sessions[session] = nil }
@@ -99,6 +104,10 @@ struct CursorTable {
             openedAtMilliseconds: wallMilliseconds)
         cursors[id]?.documents = Int64(cursor["firstBatch"]?.asArray?.count ?? 0)
         cursors[id]?.usedAtMilliseconds = wallMilliseconds
+        if command.byteCount > Self.commandBytesMax, cursors[id]?.cursor.keepsQuery == true {
+            cursors[id]?.queryBytes = command.byteCount
+            queryBytes += command.byteCount
+        }
         if let key = session.flatMap(Self.key) { sessions[key, default: Session(usedAt: now)].cursors.insert(id) }
     }
 
@@ -131,8 +140,19 @@ struct CursorTable {
     mutating func removeForgotten(now: UInt64, count: Int) -> [RouterCursor] {
         guard now >= nextSearch else { return [] }
         nextSearch = now + Self.nanosecondsBetweenSearches
-        let resting = cursors.values.map(\.cursor).filter { !$0.isBusy && $0.usedAt + Self.restNanoseconds <= now }
-        return resting.sorted { $0.usedAt < $1.usedAt }.prefix(count).compactMap { remove($0.id) }
+        return resting(now: now) { _ in true }.prefix(count).compactMap { remove($0.id) }
+    }
+
+    /// The same among those that keep long queries, until the rest of these have no more than so many bytes.
+    mutating func removeForgotten(now: UInt64, queryBytesMax: Int) -> [RouterCursor] {
+        guard queryBytes > queryBytesMax else { return [] }
+        return resting(now: now) { $0.queryBytes > 0 }.compactMap { queryBytes > queryBytesMax ? remove($0.id) : nil }
+    }
+
+    /// Those first that have rested longest.
+    private func resting(now: UInt64, where isMeant: (Holding) -> Bool) -> [RouterCursor] {
+        cursors.values.filter(isMeant).map(\.cursor).filter { !$0.isBusy && $0.usedAt + Self.restNanoseconds <= now }
+            .sorted { $0.usedAt < $1.usedAt }
     }
 
     private static let restNanoseconds: UInt64 = 10_000_000_000

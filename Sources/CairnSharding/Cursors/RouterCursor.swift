@@ -129,6 +129,9 @@ final class RouterCursor {
         return remaining == 0 || streams.allSatisfy { $0.isExhausted && $0.buffer.isEmpty }
     }
 
+    /// Whether it has parts of its query at work. Otherwise only groups have.
+    var keepsQuery: Bool { executor != nil || shape != nil || tail != nil || changes != nil }
+
     /// Whether `getMore` waits for what is to come.
     var awaitsData: Bool { changes != nil || tail?.awaitsData == true }
 
