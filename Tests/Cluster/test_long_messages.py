@@ -116,12 +116,23 @@ def test_F07_idle_cursors_do_not_keep_their_long_queries(node, connect):
         assert sorted(document["_id"] for document in found) == list(range(count))
 
 
-@pytest.mark.parametrize("pack", [bytes, compressed], ids=["plain", "compressed"])
-def test_F07_E03_many_long_messages_at_once_are_read_in_turn(node, connect, pack):
-    # Each waits in the node, as a write does whose group is busy.
-    version = connect().ask({"hello": 1})["topologyVersion"]
-    waits = {"hello": 1, "topologyVersion": version, "maxAwaitTimeMS": 100}
-    sent = pack(message(1, {**waits, "comment": bytes(LONG)}))
+def lingering(connection, milliseconds):
+    """A long message that waits in the node, as a write does whose group is busy."""
+    version = connection.ask({"hello": 1})["topologyVersion"]
+    waits = {"hello": 1, "topologyVersion": version, "maxAwaitTimeMS": milliseconds}
+    return message(1, {**waits, "comment": bytes(LONG)})
+
+
+def test_E03_short_messages_count_with_what_they_unpack_to(node, connect):
+    sent = compressed(lingering(connect(), 120_000))
+    with memory_grows_by_less_than(15 * LONG, node):
+        for _ in range(40):
+            connect().socket.sendall(sent)
+        wait_for(node, waitingForRoom=39)
+
+
+def test_F07_many_long_messages_at_once_are_read_in_turn(node, connect):
+    sent = lingering(connect(), 100)
 
     def ask(connection):
         connection.socket.sendall(sent)
