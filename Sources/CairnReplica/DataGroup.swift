@@ -439,7 +439,7 @@ public final class DataGroup {
     }
 
     private func refuse(_ waiting: Waiting) {
-        waiting.completion(.failure(.unavailable("group \(group.rawValue) has too many requests waiting")))
+        waiting.completion(.failure(.crowded(group)))
     }
 
     func finish(_ waiting: Waiting, _ result: Result<GroupReply, GroupFailure>) {

@@ -68,13 +68,17 @@ struct WaitingRoom {
     private var lastPlace: UInt64 = 0
     private var lastWatch: UInt64 = 0
 
+    /// Requests up to this length have an eighth more of the bytes, so that long ones cannot keep them out.
+    private static let shortBytes = 16 << 10
+
     // MARK: - Coming and going
 
     /// Counts a request.
     ///
     /// - Returns: false, and counts nothing, when that would be more than the options allow.
     mutating func admit(_ waiting: Waiting, within options: DataGroupOptions) -> Bool {
-        guard count < options.requestsMax, byteCount + waiting.byteCount <= options.requestBytesMax else {
+        let reserve = waiting.byteCount <= Self.shortBytes ? options.requestBytesMax / 8 : 0
+        guard count < options.requestsMax, byteCount + waiting.byteCount - reserve <= options.requestBytesMax else {
             return false
         }
         count += 1

@@ -271,4 +271,17 @@ import Testing
         #expect(longest == now + LargeWritePace.pauseNanosecondsMax)
         #expect(!pace.hasBystander(at: now + LargeWritePace.bystanderNanoseconds, groups: 1))
     }
+
+    @Test func F02_longRequestsLeaveRoomForShortOnes() {
+        var options = DataGroupOptions()
+        options.requestBytesMax = 1 << 20
+        var room = WaitingRoom()
+        func admitted(of length: Int) -> Int {
+            let document: Document = ["text": Value(String(repeating: "x", count: length))]
+            let request = GroupRequest(.insert, collection: descriptor.id, epoch: 1, documents: [document])
+            return (0..<1_000).count { _ in room.admit(Waiting(request, 0) { _ in }, within: options) }
+        }
+        #expect(admitted(of: 20_000) == 52)
+        #expect((100..<120).contains(admitted(of: 1_000)))
+    }
 }

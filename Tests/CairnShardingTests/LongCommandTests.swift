@@ -47,6 +47,19 @@ import Testing
         if count == 4_000 { #expect(reply["n"] == 4_000) } else { #expect(reply["code"] == 6, "\(reply)") }
     }
 
+    @Test(arguments: [nil, 40_000] as [Int32?])
+    func F02_aCrowdedGroupIsWaitedForAsLongAsTheCommandHasTime(limit: Int32?) async throws {
+        let cluster = try await cluster()
+        let began = cluster.clock.nanoseconds
+        cluster.isCrowded = { _, group in group != .meta && cluster.clock.nanoseconds - began < 60_000_000_000 }
+        var update: Document = ["update": "c", "updates": [["q": [:], "u": ["$inc": ["n": 1]], "multi": true]]]
+        if let limit { update.append("maxTimeMS", .int32(limit)) }
+        let reply = try await cluster.run(update)
+        let seconds = (cluster.clock.nanoseconds - began) / 1_000_000_000
+        #expect((reply["ok"] == 1.0) == (limit == nil), "\(reply)")
+        #expect(limit == nil ? seconds == 60 : (39...40).contains(seconds))
+    }
+
     @Test func aGroupThatDoesNotAnswerIsGivenUpAllTheSame() async throws {
         let cluster = try await cluster()
         try cluster.group(2).loseOffice(losingEntries: false)

@@ -49,6 +49,20 @@ public enum GroupFailure: Error, Sendable {
     case unavailable(String)
 }
 
+extension GroupFailure {
+    /// All releases refuse with these words, so they tell it from other reasons without a new kind of answer.
+    private static let crowdedWords = "has too many requests waiting"
+
+    /// The replica is at work, and has no room for the request. It has done nothing of it.
+    package static func crowded(_ group: GroupID) -> GroupFailure {
+        .unavailable("group \(group.rawValue) \(crowdedWords)")
+    }
+
+    package var isCrowded: Bool {
+        if case .unavailable(let reason) = self { reason.hasSuffix(Self.crowdedWords) } else { false }
+    }
+}
+
 /// The answer to a ``GroupRequest`` as it travels between nodes.
 ///
 /// ```

@@ -194,6 +194,9 @@ private final class Attempt {
     /// Of a write of which a copy may still be on its way.
     private var repetition: Repetition?
 
+    /// With it the pauses of 16 MiB grow to about a second, in which a group writes less than it has waiting.
+    private static let lingerNanosecondsPerByte: UInt64 = 50
+
     init(caller: GroupCaller, question: Question, deadline: UInt64, completion: @escaping (GroupResult, NodeID) -> Void)
     {
         self.caller = caller
@@ -273,6 +276,11 @@ private final class Attempt {
             finish(result)
         case .failure(.notLeader(let hint)):
             notLeader(node, hint: hint)
+        case .failure(let failure) where failure.isCrowded:
+            // A leader that works off a queue is not lost: only the command's own time ends the wait. Each try sends
+            // the whole request again, so a long one comes less often.
+            patienceEnd = nil
+            again(result, lingering: UInt64(question.request.encodedBytesMax) * Self.lingerNanosecondsPerByte)
         case .failure(.unavailable):
             // The request may have been carried out. A cursor moves with each getMore, so that one cannot be repeated.
             guard question.request.isRepeatable else { return finish(result) }
@@ -305,7 +313,9 @@ private final class Attempt {
     }
 
     /// Asks again after a pause, or ends with `result` when the time is up.
-    private func again(_ result: GroupResult) {
+    ///
+    /// - Parameter lingering: nanoseconds by which the pauses may grow beyond the usual.
+    private func again(_ result: GroupResult, lingering: UInt64 = 0) {
         redirections = 0
         let now = caller.clock.nanoseconds
         // A node that was lost after it had worked for longer than that is no reason to give up at once.
@@ -315,7 +325,7 @@ private final class Attempt {
         guard now + pause < min(deadline, end) else { return finish(result) }
         // A random share keeps routers that lost the same leader from asking in step.
         let wait = pause / 2 + caller.random() % (pause / 2 + 1)
-        pause = min(pause * 2, caller.options.retryPauseNanosecondsMax)
+        pause = min(pause * 2, caller.options.retryPauseNanosecondsMax + lingering)
         caller.clock.schedule(afterNanoseconds: wait) { self.start() }
     }
 

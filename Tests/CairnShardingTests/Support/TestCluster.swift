@@ -27,6 +27,8 @@ final class TestCluster: GroupGateway {
     var down: Set<GroupID> = []
     /// Asked before each request is carried out: true loses the request.
     var losesRequest: (GroupRequest, GroupID) -> Bool = { _, _ in false }
+    /// Asked before each request is carried out: true refuses it, as a replica does that has no room.
+    var isCrowded: (GroupRequest, GroupID) -> Bool = { _, _ in false }
     /// Asked before each answer is given: true loses the answer.
     var losesAnswer: (GroupRequest, GroupID) -> Bool = { _, _ in false }
     /// Nanoseconds that a request takes to its group; nil for none.
@@ -95,6 +97,7 @@ final class TestCluster: GroupGateway {
         guard !down.contains(group), !losesRequest(request, group) else {
             return completion(.failure(.unavailable("group \(group) does not answer")))
         }
+        if isCrowded(request, group) { return completion(.failure(.crowded(group))) }
         requests[request.operation, default: 0] += 1
         onRequest(request, group)
         // Over the wire, as between nodes.
