@@ -10,20 +10,56 @@ import signal
 import statistics
 import sys
 import tempfile
+import time
 
 from peers import Cairn, Etcd, PostgreSQL, cpu_seconds
 from report import machine
+from turns import run_in_turns
 from verdict import print_verdicts
 
+# In a new cluster leaders move to the nodes that are preferred for them.
+SETTLING_SECONDS = 2
 
-def measure(system, workload, connections, seconds, beside_a_build):
-    """Documents a second, and the nodes' processor time for each in microseconds where two builds are compared."""
-    if not beside_a_build:
-        return {"rate": system.measure(workload, connections, seconds).rate}
-    before = cpu_seconds(system.pids)
-    # The documents to read stay, or loading them would count.
-    done = system.measure(workload, connections, seconds, keep=True)
-    return {"rate": done.rate, "processor": (cpu_seconds(system.pids) - before) / done.operations * 1e6}
+
+def beside_peers(systems, given):
+    """Yields each round's figures: documents a second."""
+    for system in systems:
+        print(f"starting {system.name} ...", file=sys.stderr)
+        system.start()
+    # All rounds of a workload come together: single inserts would else meet the compactions of the last bulk.
+    for workload in given.workloads.split(","):
+        for round_number in range(given.rounds):
+            for connections in map(int, given.connections.split(",")):
+                # Whoever comes second finds what the first one left to the disk, so they take turns.
+                for system in systems if round_number % 2 == 0 else reversed(systems):
+                    if workload in system.workloads:
+                        rate = system.measure(workload, connections, given.seconds).rate
+                        yield round_number, system, workload, connections, {"rate": rate}
+
+
+def beside_a_build(builds, given):
+    """The same with the nodes' processor time for each document, in microseconds.
+
+    Two clusters of one build differ for as long as they run, so each round has new ones.
+    """
+    for round_number in range(given.rounds):
+        builds = builds[::-1]
+        for build in builds:
+            build.start()
+            # The documents to read stay, or loading them would count.
+            build.measure("read", 1, 0.1, keep=True)
+        time.sleep(SETTLING_SECONDS)
+        for workload in given.workloads.split(","):
+            for connections in map(int, given.connections.split(",")):
+                spent = [cpu_seconds(build.pids) for build in builds]
+                loads = [build.load(workload, connections, given.seconds * len(builds), keep=True) for build in builds]
+                for build, before, printed in zip(builds, spent, run_in_turns(loads), strict=True):
+                    done = build.outcome(printed)
+                    yield round_number, build, workload, connections, {
+                        "rate": done.rate * len(builds),
+                        "processor": (cpu_seconds(build.pids) - before) / done.operations * 1e6}
+        for build in builds:
+            build.stop()
 
 
 def table(found, names, figure, more_is_better):
@@ -77,21 +113,11 @@ def main():
     systems = [Cairn(given.root, folder), *peers]
     found = {}
     try:
-        for system in systems:
-            print(f"starting {system.name} ...", file=sys.stderr)
-            system.start()
-        # All rounds of a workload come together: single inserts would else meet the compactions of the last bulk.
-        for workload in given.workloads.split(","):
-            for round_number in range(given.rounds):
-                for connections in map(int, given.connections.split(",")):
-                    # Whoever comes second finds what the first one left to the disk, so they take turns.
-                    for system in systems if round_number % 2 == 0 else reversed(systems):
-                        if workload not in system.workloads:
-                            continue
-                        figures = measure(system, workload, connections, given.seconds, bool(given.before))
-                        found.setdefault((workload, connections), {}).setdefault(system.name, []).append(figures)
-                        print(f"round {round_number + 1}: {system.name} {workload} {connections}: "
-                              f"{figures['rate']:.0f}", file=sys.stderr)
+        rounds = beside_a_build if given.before else beside_peers
+        for round_number, system, workload, connections, figures in rounds(systems, given):
+            found.setdefault((workload, connections), {}).setdefault(system.name, []).append(figures)
+            print(f"round {round_number + 1}: {system.name} {workload} {connections}: {figures['rate']:.0f}",
+                  file=sys.stderr)
     finally:
         for system in systems:
             system.stop()

@@ -144,7 +144,12 @@ class Cairn:
         for n in range(3):
             ask_node(("127.0.0.1", self.port + n), "fsync")
 
-    def measure(self, workload, clients, seconds, connections=None, keep=False, one_group=False, bare=False):
+    def measure(self, *load, **options):
+        """Runs the command that `load` makes of the same arguments."""
+        done = subprocess.run(self.load(*load, **options), check=True, text=True, stdout=subprocess.PIPE)
+        return self.outcome(done.stdout)
+
+    def load(self, workload, clients, seconds, connections=None, keep=False, one_group=False, bare=False):
         """
         connections: how many the clients share; one each by default.
         one_group: whether the documents are in one Raft group, instead of spread over all.
@@ -152,13 +157,14 @@ class Cairn:
         keep: leaves the collection as it is before and after, so that what was written goes the way of all data.
         """
         connections = connections or clients
-        done = subprocess.run(
-            [self.binary, "bench", workload, "--address", f"127.0.0.1:{self.port}", "--connections", str(connections),
-             "--per-connection", str(clients // connections), "--seconds", str(seconds), "--json",
-             *(["--keep"] if keep else []), *(["--one-group"] if one_group else []),
-             *(["--bare"] if bare else [])],
-            check=True, text=True, stdout=subprocess.PIPE)
-        row = json.loads(done.stdout.splitlines()[-1])["rows"][0]
+        return [
+            self.binary, "bench", workload, "--address", f"127.0.0.1:{self.port}", "--connections", str(connections),
+            "--per-connection", str(clients // connections), "--seconds", str(seconds), "--json",
+            *(["--keep"] if keep else []), *(["--one-group"] if one_group else []), *(["--bare"] if bare else [])]
+
+    @staticmethod
+    def outcome(printed):
+        row = json.loads(printed.splitlines()[-1])["rows"][0]
         if row["errors"]:
             raise RuntimeError(f"cairn bench: {row['errors']} errors")
         return Measurement(row["ours"], row["documents"], row["p50"], row["p99"])
