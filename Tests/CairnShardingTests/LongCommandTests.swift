@@ -60,6 +60,15 @@ import Testing
         #expect(limit == nil ? seconds == 60 : (39...40).contains(seconds))
     }
 
+    @Test func F02_aGroupThatStaysCrowdedIsGivenUpAfterTenMinutes() async throws {
+        let cluster = try await cluster()
+        let began = cluster.clock.nanoseconds
+        cluster.isCrowded = { _, group in group != .meta && cluster.clock.nanoseconds - began < 3_600_000_000_000 }
+        try await cluster.fails(
+            .hostUnreachable, ["update": "c", "updates": [["q": [:], "u": ["$inc": ["n": 1]], "multi": true]]])
+        #expect((cluster.clock.nanoseconds - began) / 1_000_000_000 == 600)
+    }
+
     @Test func aGroupThatDoesNotAnswerIsGivenUpAllTheSame() async throws {
         let cluster = try await cluster()
         try cluster.group(2).loseOffice(losingEntries: false)

@@ -179,6 +179,8 @@ private final class Attempt {
     private var pause: UInt64
     /// When to give up a group that does not answer, even if the command may go on for ever; nil while it does.
     private var patienceEnd: UInt64?
+    /// When the group first had no room for it.
+    private var crowdedSince: UInt64?
     private var askedAt: UInt64 = 0
     /// Descriptors sent on behalf of this question; a group that asks for more than a few is at odds with itself.
     private var installations = 0
@@ -194,6 +196,8 @@ private final class Attempt {
     /// Of a write of which a copy may still be on its way.
     private var repetition: Repetition?
 
+    /// A write outlives its client, so one without a deadline needs an end of its own.
+    private static let crowdedNanosecondsMax: UInt64 = 600_000_000_000
     /// With it the pauses of 16 MiB grow to about a second, in which a group writes less than it has waiting.
     private static let lingerNanosecondsPerByte: UInt64 = 50
 
@@ -277,9 +281,12 @@ private final class Attempt {
         case .failure(.notLeader(let hint)):
             notLeader(node, hint: hint)
         case .failure(let failure) where failure.isCrowded:
-            // A leader that works off a queue is not lost: only the command's own time ends the wait. Each try sends
-            // the whole request again, so a long one comes less often.
-            patienceEnd = nil
+            // A leader that works off a queue is not lost, so it is waited for far longer. Each try sends the whole
+            // request again, so a long one comes less often.
+            let now = caller.clock.nanoseconds
+            let since = crowdedSince ?? now
+            guard now - since < Self.crowdedNanosecondsMax else { return finish(result) }
+            (crowdedSince, patienceEnd) = (since, nil)
             again(result, lingering: UInt64(question.request.encodedBytesMax) * Self.lingerNanosecondsPerByte)
         case .failure(.unavailable):
             // The request may have been carried out. A cursor moves with each getMore, so that one cannot be repeated.
