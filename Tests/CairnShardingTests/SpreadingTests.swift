@@ -34,6 +34,20 @@ struct SpreadingTests {
         #expect(cluster.placement("new").groups == 6)
     }
 
+    @Test func aRouterThatKnowsTheFormerPlacementAggregatesOverTheNewOne() async throws {
+        let cluster = try await TestCluster.withUsers(2_000, for: .sharded)
+        let pipeline: Value = [["$match": ["mail": ["$in": [1, 2, 3, 1_999, 2_000]]]], ["$count": "n"]]
+        let command: Document = ["aggregate": "users", "pipeline": pipeline, "cursor": [:]]
+        func counted() async throws -> Value? {
+            try await cluster.ok(command, router: 1)["cursor"]?.asDocument?["firstBatch"]
+        }
+        #expect(try await counted() == [["n": 4]])
+        try await cluster.ok(CopyCause.sharded.command!.body, database: "admin")
+        #expect(try await counted() == [["n": 4]])
+        try await cluster.ok(["drop": "users"])
+        #expect(try await counted() == [])
+    }
+
     @Test func whatOneGroupHasToKeepIsNotSharded() async throws {
         let cluster = try await TestCluster.withUsers(10, for: .sharded)
         let shard = CopyCause.sharded.command!.body

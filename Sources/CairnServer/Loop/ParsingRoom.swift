@@ -1,7 +1,7 @@
 import Synchronization
 
-/// Has work on long queries take turns by their lengths. A parsed query takes ten times its bytes or more, once for
-/// each group, so the number of threads alone would allow gigabytes.
+/// Has work on long queries take turns by their lengths. A parsed query takes many times its bytes, once for each
+/// group, so the number of threads alone would allow gigabytes.
 ///
 /// Any thread may call.
 final class ParsingRoom: Sendable {

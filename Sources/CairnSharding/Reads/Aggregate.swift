@@ -46,6 +46,7 @@ extension Router {
                     .invalidOptions, "\(stage) cannot be used with a 'linearizable' read concern level")
             }
         }
+        let output = pipeline.output
         let cursor: RouterCursor
         if case .string(let name)? = command.body[command.name] {
             let namespace = try Namespace(database: command.database, collection: name.string)
@@ -60,7 +61,7 @@ extension Router {
                     over: made, namespace: namespace.description,
                     executor: pipeline.isEmpty ? nil : MergeExecution(pipeline), database: command.database)
             } else {
-                cursor = try await open(pipeline, arguments, over: namespace, context)
+                cursor = try await open(consume pipeline, arguments, over: namespace, context)
             }
         } else if let report = pipeline.report {
             cursor = try self.cursor(
@@ -77,9 +78,7 @@ extension Router {
                 streams: [], executor: MergeExecution(pipeline), database: command.database)
         }
         cursor.transaction = context.transaction
-        if let output = pipeline.output {
-            return try await write(cursor, to: output, for: command)
-        }
+        if let output { return try await write(cursor, to: output, for: command) }
         cursor.leftByLimit = .max
         return try await firstReply(
             cursor, batchSize: firstBatchSize(arguments.batchSize), isSingleBatch: false, context)
@@ -118,49 +117,63 @@ extension Router {
     ///
     /// - Parameter name: what clients know the cursor by, if that is not the collection.
     func open(
-        _ pipeline: Pipeline, _ arguments: AggregateArguments, over namespace: Namespace, named name: Namespace? = nil,
-        _ context: CommandContext
+        _ pipeline: consuming Pipeline, _ arguments: AggregateArguments, over namespace: Namespace,
+        named name: Namespace? = nil, _ context: CommandContext
     ) async throws(QueryError) -> RouterCursor {
         let given = try arguments.collation.flatMap { (given) throws(QueryError) in try Collation.parse(given) }
-        var pipeline = pipeline
-        if pipeline.startsWithDocuments {
-            return try RouterCursor(
-                id: cursors.newID(random: random), namespace: (name ?? namespace).description, router: self,
-                streams: [], executor: MergeExecution(pipeline), database: namespace.database)
+        let needsCollection = !pipeline.startsWithDocuments
+        // A long pipeline is far larger parsed than it was sent, and groups may work for long. So it is given up before
+        // they are asked, and parsed again should they have to be asked again.
+        var parsed: Pipeline? = consume pipeline
+        if needsCollection {
+            let cursor = try await withOwners(of: namespace, context) {
+                (descriptor, isRepeated) async throws(QueryError) in
+                let collation = try descriptor.collation(asGiven: arguments.collation)
+                if collation != given { parsed = nil }
+                let plan = try await plan(
+                    parsed.take(), arguments, descriptor, collation, isRepeated: isRepeated, context)
+                let (streams, isJoint) = try await open(plan.read, context)
+                return try merge(
+                    streams, plan.split, plan.merging, descriptor, isWhole: plan.isWhole || isJoint, name ?? namespace)
+            }
+            if let cursor { return cursor }
         }
-        let cursor = try await withOwners(of: namespace, context) { (descriptor, isRepeated) async throws(QueryError) in
-            let collation = try descriptor.collation(asGiven: arguments.collation)
-            if collation != given { pipeline = try await parse(arguments, collation, context) }
-            let (filter, split) = try await hereOrApart(reading: arguments.stages.byteCount, context) {
-                [pipeline] () throws(QueryError) in
-                (try pipeline.leading().filter.source, try pipeline.split(over: descriptor))
-            }
-            // All are sent the same pipeline, whatever `_id`s it lists.
-            let targets = Targets(try await targets(for: filter, in: descriptor, collation, context).chunks)
-            let groups = targets.groups
-            // What the router remembers of the joined collections may be what a group has refused.
-            // Those of a snapshot are asked for one by one, so that each is checked against it.
-            let joined =
-                isRepeated || context.transaction != nil
-                ? nil : joinedCollections(of: pipeline, in: groups, namespace.database)
-            let isWhole = groups.count == 1 && (!pipeline.needsForeignDocuments || joined != nil)
-            var read = GroupRead(.aggregate, on: targets, of: descriptor) {
-                arguments.groupBody(isWhole ? arguments.stages : split.shard, isWhole: isWhole, joining: joined ?? [])
-            }
-            if !isRepeated, groups.count > 1 {
-                read.jointRequest = jointRequest(pipeline, arguments, on: groups, of: descriptor)
-            }
-            // Before cursors are open at the groups, which a failure would leave behind.
-            let rest = isWhole ? [] : split.sorted?.merge ?? split.merge
-            let merging = rest.isEmpty ? nil : try await parse(arguments, merge: rest, collation, context)
-            let (streams, isJoint) = try await open(read, context)
-            return try merge(streams, split, merging, descriptor, isWhole: isWhole || isJoint, name ?? namespace)
-        }
-        if let cursor { return cursor }
         // No collection, no documents; what the pipeline makes of none is for the pipeline to say.
+        let whole = if let parsed { parsed } else { try await parse(arguments, given, context) }
         return try RouterCursor(
             id: cursors.newID(random: random), namespace: (name ?? namespace).description, router: self, streams: [],
-            executor: MergeExecution(pipeline), database: namespace.database)
+            executor: MergeExecution(whole), database: namespace.database)
+    }
+
+    /// What the groups are asked, and what is left for the router.
+    private func plan(
+        _ parsed: Pipeline?, _ arguments: AggregateArguments, _ descriptor: CollectionDescriptor,
+        _ collation: Collation?, isRepeated: Bool, _ context: CommandContext
+    ) async throws(QueryError) -> (read: GroupRead, split: Pipeline.Split, merging: Pipeline?, isWhole: Bool) {
+        let pipeline = if let parsed { parsed } else { try await parse(arguments, collation, context) }
+        let (filter, split) = try await hereOrApart(reading: arguments.stages.byteCount, context) {
+            () throws(QueryError) in
+            (try pipeline.leading().filter.source, try pipeline.split(over: descriptor))
+        }
+        // All are sent the same pipeline, whatever `_id`s it lists.
+        let targets = Targets(try await targets(for: filter, in: descriptor, collation, context).chunks)
+        let groups = targets.groups
+        // What the router remembers of the joined collections may be what a group has refused.
+        // Those of a snapshot are asked for one by one, so that each is checked against it.
+        let joined =
+            isRepeated || context.transaction != nil
+            ? nil : joinedCollections(of: pipeline, in: groups, descriptor.database)
+        let isWhole = groups.count == 1 && (!pipeline.needsForeignDocuments || joined != nil)
+        var read = GroupRead(.aggregate, on: targets, of: descriptor) {
+            arguments.groupBody(isWhole ? arguments.stages : split.shard, isWhole: isWhole, joining: joined ?? [])
+        }
+        if !isRepeated, groups.count > 1 {
+            read.jointRequest = jointRequest(pipeline, arguments, on: groups, of: descriptor)
+        }
+        // Before cursors are open at the groups, which a failure would leave behind.
+        let rest = isWhole ? [] : split.sorted?.merge ?? split.merge
+        let merging = rest.isEmpty ? nil : try await parse(arguments, merge: rest, collation, context)
+        return (read, split, merging, isWhole)
     }
 
     /// What a node with replicas of all groups is asked to run the whole pipeline; nil when it cannot.
