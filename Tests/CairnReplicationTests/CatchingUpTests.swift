@@ -24,6 +24,30 @@ import Testing
         try cluster.expectLevel()
     }
 
+    @Test func aFollowerGivesNewEntriesToItsLogBeforeItAppliesCommittedOnes() throws {
+        let cluster = try SimulatedCluster(seed: 1, groups: 1)
+        let group = cluster.groups[0]
+        try #require(try cluster.run { cluster.hasAllLeaders })
+        try cluster.load(milliseconds: 50)
+        let follower = try #require(cluster.nodes.first { $0 !== cluster.leader(of: group) })
+        let (host, tablet) = (try #require(follower.host), try #require(follower.tablets[group] as? TestTablet))
+        let former = tablet.onApply
+        var (applied, aheadOfTheLog) = (0, 0)
+        tablet.onApply = { [unowned host] entry in
+            former?(entry)
+            applied += 1
+            if host.batch?.isEmpty == false { aheadOfTheLog += 1 }
+        }
+        for _ in 0..<200 {
+            try cluster.load(milliseconds: 1)
+            // Nothing is left to a later turn.
+            #expect(tablet.appliedIndex == host.status(of: group)?.commitIndex)
+        }
+        #expect(applied > 150 && aheadOfTheLog == 0)
+        tablet.onApply = former
+        try cluster.expectLevel()
+    }
+
     @Test func F02_entriesStayInTheLogWhileATabletGetsReadyAndItsLeaderStays() throws {
         let cluster = try SimulatedCluster(seed: 1, groups: 1)
         let group = cluster.groups[0]

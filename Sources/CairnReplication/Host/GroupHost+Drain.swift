@@ -28,7 +28,10 @@ extension GroupHost {
             install(metadata, in: replica)
             guard replica.failure == nil else { return }
         }
-        if !ready.committed.isEmpty {
+        if !ready.committed.isEmpty, ready.isSteadyAppend, !replica.hasReady {
+            (replica.unapplied, replica.lacksRoom) = (ready.committed, false)
+            applyingLast.append(replica)
+        } else if !ready.committed.isEmpty {
             guard apply(ready.committed, to: replica) else { return }
         }
         if let configuration = ready.configuration { learnMembers(configuration.configuration, of: replica) }
@@ -48,6 +51,12 @@ extension GroupHost {
             fail(replica, ReplicationError(.damaged, group: replica.group, "entry \(error.index): \(error.message)"))
             if replica.hasPeers { lose(replica.group, replica.log) }
         }
+    }
+
+    /// Applies what has let the log go first. Somebody waits for the log, and it has a thread of its own.
+    func applyLast() {
+        for replica in applyingLast where failure == nil && replica.failure == nil { applyWaiting(to: replica) }
+        applyingLast.removeAll(keepingCapacity: true)
     }
 
     /// Gives committed entries to the state machine. False when the replica has failed over it.
@@ -95,10 +104,15 @@ extension GroupHost {
     /// Tries again to apply what has had to wait.
     func retryApplying(to replica: Replica) {
         guard !replica.unapplied.isEmpty, now >= replica.nextApplyAttempt else { return }
-        let entries = replica.unapplied
-        replica.unapplied = []
-        if apply(entries, to: replica) { answerReads(of: replica) }
+        applyWaiting(to: replica)
         markDirty(replica)
+    }
+
+    private func applyWaiting(to replica: Replica) {
+        let entries = exchange(&replica.unapplied, with: [])
+        guard !entries.isEmpty, apply(entries, to: replica) else { return }
+        if !replica.confirmedReads.isEmpty { answerReads(of: replica) }
+        if replica.hasReady || !replica.reads.isEmpty { markDirty(replica) }
     }
 
     /// Stops one group on this node; the other replicas of it, and the other groups here, go on.
@@ -160,5 +174,13 @@ extension GroupHost {
                 peer: peer, watch: PeerWatch(since: patience),
                 raft: FrameBuilder(cluster: options.cluster, node: node, peer: peer, channel: .raft),
                 bulk: FrameBuilder(cluster: options.cluster, node: node, peer: peer, channel: .bulk)))
+    }
+}
+
+extension Ready {
+    /// Whether it brings entries for the log, and nothing that has to come behind its committed ones.
+    fileprivate var isSteadyAppend: Bool {
+        !entries.isEmpty && role == nil && configuration == nil && snapshotToInstall == nil && snapshotsToSend.isEmpty
+            && logFailure == nil
     }
 }

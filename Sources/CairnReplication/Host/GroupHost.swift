@@ -15,7 +15,8 @@ import DequeModule
 ///    all of them, one frame for each peer, committed entries to their state machines, answers to reads.
 ///
 /// A leader's entries leave for its followers while the log thread writes them. Votes and acknowledgements wait inside
-/// the core until ``logPersisted(_:)``.
+/// the core until ``logPersisted(_:)``. A follower hears of commits together with new entries, and applies the former
+/// while the log thread writes the latter.
 ///
 /// - Invariant: everything is called on the loop's thread, and nothing is called back outside of the calls above.
 /// - Invariant: after ``failure`` is set no frame leaves and no entry is applied.
@@ -73,6 +74,8 @@ public final class GroupHost {
     private var dirty: [Replica] = []
     private var draining: [Replica] = []
     private var isFlushing = false
+    /// Replicas whose committed entries are applied once this flush has sent its frames and its batch.
+    var applyingLast: [Replica] = []
 
     /// What the next batch will make durable.
     var batch: LogBatch?
@@ -315,8 +318,16 @@ public final class GroupHost {
                 updateActivity(of: replica)
             }
             draining.removeAll(keepingCapacity: true)
+            guard dirty.isEmpty, !applyingLast.isEmpty else { continue }
+            dispatch()
+            applyLast()
         }
         dirty = passedOver + postponed
+        dispatch()
+    }
+
+    /// Sends what has gathered to the peers and to the log.
+    private func dispatch() {
         guard failure == nil else { return }
         // The frames first: their way is longer than that to the own disk.
         for position in links.indices {
