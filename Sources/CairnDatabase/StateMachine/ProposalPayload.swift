@@ -19,8 +19,9 @@ struct ProposalPayload {
     var batch: WriteBatch
 
     static let headerBytes = 17
-    /// Smaller batches go raw: the time would be wasted.
-    static let compressedBytesMin = 512
+    /// Smaller batches go raw. The log is written in whole blocks, and entries are that small only while requests
+    /// trickle in, when their time counts and not their bytes.
+    static let compressedBytesMin = 2 << 10
     /// No larger batch is proposed: older releases do not unpack it, and no WAL takes it.
     static let batchBytesMax = 256 << 20
     /// What a compressed batch may claim to be. Logs of older releases may have 32 MiB that unpack to 21 times as much.
