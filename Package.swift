@@ -224,7 +224,8 @@ let package = Package(
             ],
             swiftSettings: suiteSettings),
         .testTarget(
-            name: "CairnRaftTests", dependencies: ["CairnDefects", "CairnRaft", "CairnTestSupport"],
+            name: "CairnRaftTests",
+            dependencies: ["CairnDefects", "CairnIdentifiers", "CairnRaft", "CairnTestSupport"],
             exclude: ["Scripts"], swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnQueryTests",

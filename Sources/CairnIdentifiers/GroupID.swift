@@ -27,4 +27,7 @@ public struct GroupID: RawRepresentable, Hashable, Comparable, Sendable, CustomS
     }
 
     public var description: String { "g\(rawValue)" }
+
+    @inlinable
+    public func _rawHashValue(seed: Int) -> Int { SerialNumber.hash(UInt64(rawValue), seed: seed) }
 }

@@ -4,5 +4,6 @@ public struct NodeID: RawRepresentable, Hashable, Comparable, Sendable, CustomSt
     @inlinable public init(rawValue: UInt64) { self.rawValue = rawValue }
     @inlinable public init(_ rawValue: UInt64) { self.rawValue = rawValue }
     @inlinable public static func < (left: NodeID, right: NodeID) -> Bool { left.rawValue < right.rawValue }
+    @inlinable public func _rawHashValue(seed: Int) -> Int { SerialNumber.hash(rawValue, seed: seed) }
     public var description: String { "n\(rawValue)" }
 }

@@ -52,7 +52,7 @@ public final class DataGroup {
     /// Set while a leader whose tip was lost waits for what it proposed to be applied.
     var resumesAfter = LogIndex(rawValue: 0)
 
-    var room = WaitingRoom()
+    let room = WaitingRoom()
     /// Whether writes that wait for room go before those that wait for their turn.
     var crowdedGoFirst = false
     /// Whether those that wait for room will be looked at again though nothing else happens here.

@@ -6,12 +6,13 @@ import DequeModule
 ///
 /// A *request* waits for a ``Condition`` that the group itself brings about, in a queue for that condition. A ``Watch``
 /// waits for anything that applied entries can make true. The room calls nobody back: ``DataGroup`` takes out what may
-/// go on, so a completion can never find the room half changed.
+/// go on, so a completion can never find the room half changed. It is an object because each question to a value would
+/// copy all its queues.
 ///
 /// - Invariant: a request is in one queue at most, and is counted from ``admit(_:within:)`` to ``release(_:)``.
 /// - Invariant: those that wait for a position are in the order of their positions, those that wait for room in the
 ///   order of their places.
-struct WaitingRoom {
+final class WaitingRoom {
     enum Condition {
         /// That position of the tip is applied. Then the answer is given, or without one the request is evaluated
         /// again.
@@ -76,7 +77,7 @@ struct WaitingRoom {
     /// Counts a request.
     ///
     /// - Returns: false, and counts nothing, when that would be more than the options allow.
-    mutating func admit(_ waiting: Waiting, within options: DataGroupOptions) -> Bool {
+    func admit(_ waiting: Waiting, within options: DataGroupOptions) -> Bool {
         let reserve = waiting.byteCount <= Self.shortBytes ? options.requestBytesMax / 8 : 0
         guard count < options.requestsMax, byteCount + waiting.byteCount - reserve <= options.requestBytesMax else {
             return false
@@ -86,12 +87,12 @@ struct WaitingRoom {
         return true
     }
 
-    mutating func release(_ waiting: Waiting) {
+    func release(_ waiting: Waiting) {
         count -= 1
         byteCount -= waiting.byteCount
     }
 
-    mutating func seat(_ waiting: Waiting, until condition: Condition) {
+    func seat(_ waiting: Waiting, until condition: Condition) {
         switch condition {
         case .applied(let position, let answer, let wrote):
             // Kept in the order of arrival: an answer behind one that rests on more waits a moment longer than it must.
@@ -116,7 +117,7 @@ struct WaitingRoom {
 
     func hasHeld(through position: TipPosition) -> Bool { held.first.map { $0.position <= position } ?? false }
 
-    mutating func nextHeld(through position: TipPosition) -> Held? {
+    func nextHeld(through position: TipPosition) -> Held? {
         hasHeld(through: position) ? held.popFirst() : nil
     }
 
@@ -124,33 +125,33 @@ struct WaitingRoom {
 
     var countForTerm: Int { forTerm.count }
 
-    mutating func nextForTerm(now: UInt64) -> Waiting? { forTerm.popNext(now: now) }
+    func nextForTerm(now: UInt64) -> Waiting? { forTerm.popNext(now: now) }
 
     var countForTurn: Int { forTurn.count }
 
-    mutating func nextForTurn() -> Waiting? { forTurn.popFirst() }
+    func nextForTurn() -> Waiting? { forTurn.popFirst() }
 
     var waitsForRoom: Bool { !forRoom.isEmpty }
 
     /// Whether one of those that have waited for room longest is in a hurry.
     func hasHurryForRoom(at now: UInt64) -> Bool { forRoom.prefix(16).contains { $0.isInHurry(at: now) } }
 
-    mutating func nextForRoom() -> Waiting? { forRoom.popFirst() }
+    func nextForRoom() -> Waiting? { forRoom.popFirst() }
 
     func hasReads(through index: @autoclosure () -> LogIndex) -> Bool { forIndex.contains { $0.index <= index() } }
 
-    mutating func nextRead(through index: LogIndex) -> Waiting? {
+    func nextRead(through index: LogIndex) -> Waiting? {
         guard let place = forIndex.firstIndex(where: { $0.index <= index }) else { return nil }
         return forIndex.remove(at: place).waiting
     }
 
     /// Lets those go on that wait for a transaction, in the order in which they came.
-    mutating func wake(after id: SessionStamp) {
+    func wake(after id: SessionStamp) {
         for waiting in forTransaction.removeValue(forKey: id) ?? [] { seat(waiting, until: .term) }
     }
 
     /// The same for some of those that wait for any.
-    mutating func wake(where isMeant: (Waiting) -> Bool) {
+    func wake(where isMeant: (Waiting) -> Bool) {
         for id in forTransaction.keys.sorted() {
             let all = forTransaction[id] ?? []
             let staying = all.filter { !isMeant($0) }
@@ -172,7 +173,7 @@ struct WaitingRoom {
     /// Those that wait for room. It may take long until there is some, and on a full disk there is none.
     var waitingForRoom: [Waiting] { Array(forRoom) }
 
-    mutating func unseat(fromRoom leaving: [Waiting]) {
+    func unseat(fromRoom leaving: [Waiting]) {
         let leaving = Set(leaving.map(ObjectIdentifier.init))
         forRoom.removeAll { leaving.contains(ObjectIdentifier($0)) }
     }
@@ -180,7 +181,7 @@ struct WaitingRoom {
     /// Takes out the requests whose condition can no longer come true here.
     ///
     /// - Returns: with each, whether something of it may have been carried out. If not, it may go to the next leader.
-    mutating func evict(after loss: Loss) -> [(waiting: Waiting, mayHaveActed: Bool)] {
+    func evict(after loss: Loss) -> [(waiting: Waiting, mayHaveActed: Bool)] {
         switch loss {
         case .tip:
             wake { _ in true }
@@ -197,19 +198,19 @@ struct WaitingRoom {
     var watchCount: Int { watches.count }
 
     /// - Returns: the watch's number.
-    mutating func add(_ watch: Watch) -> UInt64 {
+    func add(_ watch: Watch) -> UInt64 {
         lastWatch += 1
         watches.append((lastWatch, watch))
         return lastWatch
     }
 
     /// Takes out a watch, if it is still there.
-    mutating func takeWatch(_ number: UInt64) -> Watch? {
+    func takeWatch(_ number: UInt64) -> Watch? {
         watches.firstIndex { $0.number == number }.map { watches.remove(at: $0).watch }
     }
 
     /// Takes out the watches that end so, the oldest first.
-    mutating func takeWatches(that ending: Watch.Ending, now: @autoclosure () -> UInt64) -> [Watch] {
+    func takeWatches(that ending: Watch.Ending, now: @autoclosure () -> UInt64) -> [Watch] {
         var taken: [Watch] = []
         watches.removeAll { _, watch in
             let ends =

@@ -1,22 +1,23 @@
 /// A ``WriteBatch`` in the making that leaves long values and whole batches where they are, so that another thread can
 /// do the copying.
+@usableFromInline
 package struct PiecedBatch: Sendable {
     /// The operations since the last piece.
-    package var tail = WriteBatch()
+    @usableFromInline package var tail = WriteBatch()
     /// The bytes of those before. In the encoding they follow each other from ``firstPieceOffset`` on.
     package private(set) var pieces: [ArraySlice<UInt8>] = []
-    private var countInPieces = 0
-    private var bytesInPieces = 0
+    @usableFromInline var countInPieces = 0
+    @usableFromInline var bytesInPieces = 0
 
     package static let firstPieceOffset = WriteBatch.headerBytes
 
     package init() {}
 
     /// Whether ``tail`` is all of it.
-    package var isWhole: Bool { countInPieces == 0 }
-    package var isEmpty: Bool { count == 0 }
-    package var count: Int { countInPieces &+ tail.count }
-    package var byteCount: Int { bytesInPieces &+ tail.byteCount }
+    @inlinable package var isWhole: Bool { countInPieces == 0 }
+    @inlinable package var isEmpty: Bool { count == 0 }
+    @inlinable package var count: Int { countInPieces &+ tail.count }
+    @inlinable package var byteCount: Int { bytesInPieces &+ tail.byteCount }
 
     package mutating func put(_ key: [UInt8], sharing value: ArraySlice<UInt8>) {
         precondition(value.count <= WriteBatch.valueBytesMax, "a value of \(value.count) bytes is too long")

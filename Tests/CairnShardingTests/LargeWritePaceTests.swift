@@ -250,7 +250,7 @@ import Testing
     }
 
     @Test func F10_aWriteThatFindsTheRoomTakenKeepsItsPlace() throws {
-        var room = WaitingRoom()
+        let room = WaitingRoom()
         let writes = (0..<3).map { _ in Waiting(GroupRequest(.update, collection: descriptor.id), 0) { _ in } }
         for write in writes { room.seat(write, until: .room) }
         // Two have had their turns, and come back from the readers in the other order.
@@ -275,7 +275,7 @@ import Testing
     @Test func F02_longRequestsLeaveRoomForShortOnes() {
         var options = DataGroupOptions()
         options.requestBytesMax = 1 << 20
-        var room = WaitingRoom()
+        let room = WaitingRoom()
         func admitted(of length: Int) -> Int {
             let document: Document = ["text": Value(String(repeating: "x", count: length))]
             let request = GroupRequest(.insert, collection: descriptor.id, epoch: 1, documents: [document])

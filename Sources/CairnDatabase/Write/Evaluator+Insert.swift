@@ -9,20 +9,14 @@ extension Evaluator {
         var run = try beginStatements(request, collection, context)
         let first = run.next
         var keys: [[UInt8]?] = []
+        var isAbsent: [Bool] = []
         if request.documents.count > 1 {
             let ahead = statementsAhead(changing: 1 + collection.indexes.count)
-            keys.reserveCapacity(min(request.documents.count - first, ahead))
-            for document in request.documents[first...].prefix(ahead) {
-                keys.append(try collection.recordKeyForInsertion(of: document))
-            }
-            if first == 0, !collection.owned.isAll {
-                // All or none of a request meets this group's slots, so that a stale sender repeats the whole of it.
-                for document in request.documents.dropFirst(ahead) {
-                    _ = try collection.recordKeyForInsertion(of: document)
-                }
-            }
+            // All or none of a request meets this group's slots, so that a stale sender repeats the whole of it.
+            let checked = first == 0 && !collection.owned.isAll ? request.documents.count : ahead
+            keys = try request.documents[first...].prefix(checked).map(collection.recordKeyForInsertion)
+            isAbsent = try lookAhead(keys.prefix(ahead))
         }
-        let isAbsent = try lookAhead(keys)
         for (index, document) in zip(first..., request.documents[first...]) {
             if run.isStopped || run.isPaused { break }
             if run.earlierResult(index) != nil {
@@ -46,11 +40,11 @@ extension Evaluator {
         return end(&run, counts: false)
     }
 
-    /// In mode `cacheOnly`, asks the engine for all keys of a request before the first is written.
+    /// In mode `cacheOnly`, asks the engine for the next keys of a request before the first is written.
     ///
     /// - Returns: which of them the engine does not have; nothing in mode `any`.
     /// - Throws: ``ReadLimit/Reached`` when one of them may be on the disk.
-    private func lookAhead(_ keys: [[UInt8]?]) throws -> [Bool] {
+    private func lookAhead(_ keys: ArraySlice<[UInt8]?>) throws -> [Bool] {
         guard !keys.isEmpty, !limit.mayUseDisk else { return [] }
         let view = view
         return try keys.map { key in try key.map { try view.applied($0[...]) == nil } ?? false }

@@ -5,6 +5,9 @@ public struct CollectionID: RawRepresentable, Hashable, Comparable, Sendable, Cu
     public let rawValue: UInt32
 
     @inlinable
+    public func _rawHashValue(seed: Int) -> Int { SerialNumber.hash(UInt64(rawValue), seed: seed) }
+
+    @inlinable
     public init(rawValue: UInt32) {
         self.rawValue = rawValue
     }

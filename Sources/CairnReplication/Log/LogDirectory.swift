@@ -113,9 +113,10 @@ struct LogDirectory {
 
     /// Whether records of this incarnation count; makes room for a new one.
     mutating func admit(_ group: GroupID, _ incarnation: UInt32) -> Bool {
-        if let known = groups[group] {
-            guard incarnation >= known.incarnation else { return false }
-            if incarnation == known.incarnation { return !known.isDestroyed }
+        // Field by field: a copy of the records would count every reference in them, for each batch of the log.
+        if let known = groups[group]?.incarnation {
+            guard incarnation >= known else { return false }
+            if incarnation == known { return !groups[group]!.isDestroyed }
             drop(group)
         }
         groups[group] = GroupRecords(incarnation: incarnation)
