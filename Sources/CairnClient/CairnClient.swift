@@ -150,7 +150,7 @@ public final class CairnClient: Sendable {
 }
 
 /// The part of a client that lives on its event loop.
-actor RoutingCore {
+actor RoutingCore: LoopActor {
     nonisolated let eventLoop: any EventLoop
     nonisolated var unownedExecutor: UnownedSerialExecutor { unsafe eventLoop.executor.asUnownedSerialExecutor() }
 

@@ -12,9 +12,7 @@ import Testing
                 pressure.beginRead(now: now + UInt64(read))
                 if read < handedOver { pressure.handOver() }
             }
-            #expect(pressure.isInTurn)
             pressure.endTurn(now: now + microsecondsOfTurn * 1_000)
-            #expect(!pressure.isInTurn)
             now += 1_000_000
         }
         return pressure.isHigh

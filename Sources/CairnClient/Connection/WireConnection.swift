@@ -24,7 +24,7 @@ public enum ConnectionError: Error, Sendable, CustomStringConvertible {
 ///
 /// Lives on one event loop; calls from that loop cross no thread. Messages written in one turn of the loop leave in
 /// one system call.
-public actor WireConnection {
+public actor WireConnection: LoopActor {
     public nonisolated let eventLoop: any EventLoop
     public nonisolated var unownedExecutor: UnownedSerialExecutor {
         unsafe eventLoop.executor.asUnownedSerialExecutor()
@@ -42,6 +42,8 @@ public actor WireConnection {
     /// Bytes that do not wait for the end of the turn: the node can begin with them.
     private static let bytesAtOnce = 32 << 10
     private var flushScheduled = false
+    /// Whether answers are being delivered; what their callers send leaves after the last one.
+    private var isReceiving = false
     private let endsWhenSilent: Bool
     /// When the other end was last heard of, or since when there is something to wait for, whichever is later.
     private var lastHeard = NIODeadline.now()
@@ -149,7 +151,7 @@ public actor WireConnection {
         if calls.isEmpty { lastHeard = .now() }
         calls[number] = Call(answer: answer, deadline: deadline)
         if deadline != nil { startSweeping() }
-        if outgoing.readableBytes >= Self.bytesAtOnce { flush() } else { scheduleFlush() }
+        if outgoing.readableBytes >= Self.bytesAtOnce { flush() } else if !isReceiving { scheduleFlush() }
         return number
     }
 
@@ -168,9 +170,9 @@ public actor WireConnection {
     /// Sends what has gathered, in one piece.
     private func flush() {
         guard let channel, outgoing.readableBytes > 0 else { return }
-        let bytes = outgoing
-        outgoing = channel.allocator.buffer(capacity: min(bytes.readableBytes, 2 * Self.bytesAtOnce))
+        let bytes = exchange(&outgoing, with: ByteBuffer())
         channel.writeAndFlush(bytes, promise: nil)
+        outgoing.reuse(consume bytes, upTo: 2 * Self.bytesAtOnce)
     }
 
     /// Sends one command and waits for its reply.
@@ -247,6 +249,8 @@ public actor WireConnection {
         lastHeard = .now()
         isPinging = false
         unsafe buffer.withUnsafeReadableBytes { unsafe decoder.feed($0) }
+        isReceiving = true
+        defer { isReceiving = false }
         do {
             while let frame = try decoder.next() { try deliver(frame) }
             // Whoever got an answer may have the next question. It leaves before the loop turns to those of other connections, so that the

@@ -174,18 +174,26 @@ final class HostedReplicas {
         guard let host, !isFlushing else { return }
         isFlushing = true
         defer { isFlushing = false }
+        // What the host applies has answers to give, which clients wait for: that is the second pass.
+        for _ in 0..<2 {
+            guard flushOnce(host) else { return }
+            // More than a turn has time for: sockets and timers first.
+            if clock.isTurnOver { return goOnAfterOthers() }
+        }
+        setNeedsFlush()
+    }
+
+    /// - Returns: whether there is more to do.
+    private func flushOnce(_ host: GroupHost) -> Bool {
         for group in busyGroups { group.flush() }
         let began = clock.nanoseconds
         host.flush()
         clock.note(work: clock.nanoseconds &- began) { "to replicate and apply what was written" }
         busyGroups.removeAll { group in
             group.isListed = !group.isIdle
-            return group.isIdle
+            return !group.isListed
         }
-        // What the host applied may have answers to give and writes to propose.
-        guard host.hasMore || busyGroups.contains(where: { $0.needsFlush }) else { return }
-        // Those go at once, unless there is more than a turn has time for: sockets and timers first.
-        if clock.isTurnOver { goOnAfterOthers() } else { setNeedsFlush() }
+        return host.hasMore || busyGroups.contains { $0.needsFlush }
     }
 
     private func goOnAfterOthers() {

@@ -7,7 +7,6 @@ final class LoopClock: RouterClock {
     private let eventLoop: any EventLoop
     /// Runs after each timer, so that what the timer started gets under way.
     var afterWork: () -> Void = {}
-    private var pressure = LoopPressure()
     private var idleCores = IdleCores()
     /// For how long other threads worked for this loop since it last looked for idle processors, in nanoseconds.
     private var taken: UInt64 = 0
@@ -50,18 +49,12 @@ final class LoopClock: RouterClock {
     /// - Returns: whether another thread had better do it: the loop is under pressure, and there is a processor for
     ///   that thread.
     func beginRead() -> Bool {
-        if !pressure.isInTurn {
-            let bound = NIOLoopBound(self, eventLoop: eventLoop)
-            eventLoop.execute { bound.value.endTurn() }
-        }
-        pressure.beginRead(now: nanoseconds)
-        return pressure.isHigh && idleCores.areThere
+        turns.pressure.beginRead(now: nanoseconds)
+        return turns.pressure.isHigh && idleCores.areThere
     }
 
     /// Takes in that another thread does it.
-    func handOver() { pressure.handOver() }
-
-    private func endTurn() { pressure.endTurn(now: nanoseconds) }
+    func handOver() { turns.pressure.handOver() }
 
     /// Takes in how long other threads worked on reads that they had taken over.
     func noteTaken(_ nanoseconds: UInt64) { taken &+= nanoseconds }

@@ -26,9 +26,6 @@ struct LoopPressure {
         self.isHigh = isHigh
     }
 
-    /// Whether the loop is among reads, so that ``endTurn(now:)`` is to come.
-    var isInTurn: Bool { turnBegan != nil }
-
     /// Takes in that the loop is about to carry out a read, the first of its turn or not.
     mutating func beginRead(now: UInt64) {
         if turnBegan == nil {
@@ -42,7 +39,7 @@ struct LoopPressure {
     /// Takes in that another thread carries the read out after all.
     mutating func handOver() { ownReads &-= 1 }
 
-    /// Takes in that the loop is done with the reads of its turn.
+    /// Takes in that the loop is at the end of a turn.
     mutating func endTurn(now: UInt64) {
         guard let began = turnBegan else { return }
         turnBegan = nil

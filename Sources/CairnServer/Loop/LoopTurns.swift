@@ -36,6 +36,7 @@ final class LoopTurns {
     /// With so many steps in the backlog no more are put off: the loop is slow to read its sockets instead.
     private static let backlogMax = 100_000
     var herdWatch = HerdWatch()
+    var pressure = LoopPressure()
     /// Whether somebody tells this object of the ends of turns; without, it has to guess.
     private var isObserved = false
     private var isScheduled = false
@@ -207,6 +208,7 @@ final class LoopTurns {
         let now = LoopClock.monotonicNanoseconds
         let held = max(began == 0 ? 0 : now &- began, taskNanoseconds)
         began = 0
+        pressure.endTurn(now: now)
         // The first turn began before anybody watched.
         guard isObserved else { return processorTime.renew(now: now) }
         histogram.add(held)

@@ -19,7 +19,7 @@ import Synchronization
 /// The loop is this actor's executor, so whatever belongs to it is touched by one thread and needs no lock. The
 /// actor itself has what waits in tasks or reaches other loops; its state is in ``ClientSessions`` and
 /// ``HostedReplicas``.
-actor NodeLoop {
+actor NodeLoop: LoopActor {
     nonisolated let eventLoop: any EventLoop
     /// The loop's place among those of the node.
     nonisolated let index: Int

@@ -1,4 +1,6 @@
 import CairnBSON
+import CairnClient
+import CairnProtocol
 import CairnWire
 import DequeModule
 import NIOCore
@@ -11,6 +13,8 @@ struct ConnectionID: Hashable, Sendable {
     static let numberBits: UInt64 = 40
 
     var loopIndex: Int { Int(rawValue >> Self.numberBits) }
+
+    func _rawHashValue(seed: Int) -> Int { SerialNumber.hash(rawValue, seed: seed) }
 }
 
 /// What a node remembers of one client connection. Confined to the connection's loop.
@@ -20,6 +24,8 @@ final class ClientConnection {
     static let waitingBytesMax = 1 << 20
     /// Answers that are not kept any longer than they take to be made.
     static let bytesAtOnce = 8 << 10
+    /// Memory for answers that an idle connection keeps.
+    private static let keptBytesMax = 2 << 10
     /// A longer answer is handed over in pieces, whose memory is free as soon as they are sent.
     static let pieceBytes = 1 << 20
 
@@ -42,6 +48,8 @@ final class ClientConnection {
     var isAnswering = false
     /// Messages whose answer was begun.
     var answerCount: UInt64 = 0
+    /// Whether its socket is being read; the answers that gather meanwhile leave when that ends.
+    var isReceiving = false
     /// Whether the loop is going through the messages that wait.
     var isProceeding = false
     /// Whether those have a place in the loop's backlog.
@@ -135,9 +143,9 @@ final class ClientConnection {
     /// Sends the answers that have gathered.
     func flush() {
         guard outgoing.readableBytes > 0 else { return }
-        let bytes = outgoing
-        outgoing = ByteBuffer()
+        let bytes = exchange(&outgoing, with: ByteBuffer())
         channel.writeAndFlush(bytes, promise: nil)
+        outgoing.reuse(consume bytes, upTo: Self.keptBytesMax)
     }
 
     /// What the application calls itself.

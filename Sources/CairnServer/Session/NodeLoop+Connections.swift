@@ -29,6 +29,7 @@ extension NodeLoop {
     /// Takes one message of a client. Messages of a connection are answered in order, one at a time.
     func receive(_ message: ArraySlice<UInt8>, on id: ConnectionID) {
         guard let connection = sessions.connections[id], !connection.isEnding else { return }
+        connection.isReceiving = true
         sessions.traffic.requests += 1
         sessions.traffic.bytesIn += message.count
         if connection.incoming.take() != nil { connection.adjustReading() }
@@ -278,7 +279,7 @@ extension NodeLoop {
             if !connection.isWritable { noteUnsent(of: connection) }
             return
         }
-        if isFirst { sessions.flushAtEndOfTurn(connection) }
+        if isFirst, !connection.isReceiving { sessions.flushAtEndOfTurn(connection) }
     }
 
     /// Writes a long answer, which is in pieces already.
@@ -291,6 +292,7 @@ extension NodeLoop {
     /// All that could be read of a client for now has been taken in: sends what there is for it so far.
     func endTurn(of id: ConnectionID) {
         guard let connection = sessions.connections[id] else { return }
+        connection.isReceiving = false
         connection.flush()
     }
 

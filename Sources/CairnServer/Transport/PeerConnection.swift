@@ -16,7 +16,7 @@ enum PeerCallError: Error, Sendable {
 ///
 /// Lives on one event loop. Frames are written as they come and flushed once a loop turn. What cannot be sent now is
 /// dropped: Raft repeats itself, and a request's caller is told.
-actor PeerConnection {
+actor PeerConnection: LoopActor {
     /// Bytes that may wait in the channel, or in pieces, before frames are dropped (two of the largest).
     private static let queuedBytesMax = 2 * LinkFrame.byteCountMax
     /// Silence with requests outstanding after which the connection is given up.
