@@ -22,6 +22,27 @@ struct CrudTests {
         }
     }
 
+    /// `{_id: value}` is looked up at once, and `$eq` is planned.
+    @Test(arguments: [false, true], [false, true])
+    func aWriteByIDMeansWhatItsPlanWouldFind(isSpread: Bool, ignoresCase: Bool) async throws {
+        try await cluster.ok(isSpread ? ["create": "c", "placement": "spread"] : ["create": "c"])
+        let stored: [Value] = [1, 1.5, .double(.nan), "a", true]
+        _ = try await cluster.insert("c", stored.map { ["_id": $0] })
+        let asked: [(id: Value, finds: Bool)] = [
+            (.int64(1), true), (1.0, true), (1.5, true), (.double(.nan), true), (2, false), ("1", false), ("a", true),
+            ("A", ignoresCase), (true, true), (false, false),
+        ]
+        for (id, finds) in asked {
+            for condition in [id, ["$eq": id]] {
+                var statement: Document = ["q": ["_id": condition], "u": ["$inc": ["n": 1]]]
+                if ignoresCase { statement.append("collation", ["locale": "en", "strength": 2]) }
+                let reply = try await cluster.ok(["update": "c", "updates": [.document(statement)]])
+                #expect(reply["n"] == (finds ? 1 : 0) && reply["writeErrors"] == nil, "\(statement): \(reply)")
+            }
+        }
+        #expect(try await cluster.all("c", filter: ["_id": 1]) == [["_id": 1, "n": 4]])
+    }
+
     @Test func insertMakesTheCollectionAndIDs() async throws {
         let reply = try await cluster.insert("things", [["a": 1], ["a": 2]])
         #expect(reply["n"] == 2)

@@ -134,9 +134,7 @@ extension GroupDatabase {
         _ mode: ReadMode
     ) throws -> GroupReply? {
         // Most others are told from it by this alone.
-        guard let filter = ReadBody(request.body).filter, let condition = filter.first, condition.isNamed("_id"),
-            condition.bytes.count + 5 == filter.byteCount
-        else { return nil }
+        guard let filter = ReadBody(request.body).filter, let id = KeySpace.soleID(in: filter) else { return nil }
         var isCollated = collection.collation != nil
         // A router that has seen what kind of question it is sends the filter alone.
         if request.body.count > 1 {
@@ -147,9 +145,8 @@ extension GroupDatabase {
             else { return nil }
             isCollated = arguments.collation(in: collection) != nil
         }
-        let id = condition.value
         // Under a collation a string means all that are equal to it.
-        guard KeySpace.isPlainID(id), id.asString == nil || !isCollated else { return nil }
+        guard id.asString == nil || !isCollated else { return nil }
         let slot = collection.makeRecordKey(id: id, in: &keyScratch)
         let body = CursorReply(cursor: 0, version: version ?? engine.lastVersion).document
         guard collection.owned.contains(slot) else { return GroupReply(body: body) }

@@ -35,9 +35,11 @@ struct UpdateStatement {
                 .missingRequiredField, "BSON field 'update.updates.\(updateName)' is missing but a required field")
         }
         var arrayFilters: [Document] = []
-        for value in document["arrayFilters"]?.asArray ?? [] {
-            guard let filter = value.asDocument else { throw QueryError(.typeMismatch, "arrayFilters are objects") }
-            arrayFilters.append(filter)
+        if let given = document["arrayFilters"]?.asArray {
+            for value in given {
+                guard let filter = value.asDocument else { throw QueryError(.typeMismatch, "arrayFilters are objects") }
+                arrayFilters.append(filter)
+            }
         }
         update = try Update(parsing: change, arrayFilters: arrayFilters, context: context)
         isMulti = document["multi"]?.isTruthy ?? false
@@ -223,6 +225,15 @@ extension Evaluator {
             }
         }
         let view = view
+        // The usual write needs no plan. Under a collation a string means all that are equal to it.
+        if record == nil, hint == nil, let id = KeySpace.soleID(in: filter.source),
+            id.asString == nil || collation == nil
+        {
+            try view.limit?.count()
+            let key = collection.recordKey(id: id)
+            guard collection.owns(key[...]), let found = try view.get(key[...]) else { return nil }
+            return (key, Document(trusted: found))
+        }
         let plan: Plan
         if let record {
             plan = Plan(access: .records([collection.recordKey(id: record)]), providesSort: true)
