@@ -10,7 +10,7 @@ extension LoopActor {
     /// Takes the place of `Actor.assumeIsolated`, and traps as that does when the caller is not on the loop.
     ///
     /// Outside of a task the runtime first asks whether the executor is the main one, by way of generic code, and only
-    /// then asks the loop. A request enters these actors some ten times.
+    /// then asks the loop. A request enters these actors several times.
     @inlinable @inline(__always)
     package nonisolated func assumeIsolated<Result: Sendable>(
         _ operation: (isolated Self) throws -> Result, file: StaticString = #fileID, line: UInt = #line

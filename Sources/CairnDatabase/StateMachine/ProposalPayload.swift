@@ -19,8 +19,8 @@ struct ProposalPayload {
     var batch: WriteBatch
 
     static let headerBytes = 17
-    /// Smaller batches go raw. The log is written in whole blocks, and entries are that small only while requests
-    /// trickle in, when their time counts and not their bytes.
+    /// Smaller batches go raw. The log is written in whole blocks, and a group's entries are that small while its
+    /// requests trickle in, when their time counts more than their bytes.
     static let compressedBytesMin = 2 << 10
     /// No larger batch is proposed: older releases do not unpack it, and no WAL takes it.
     static let batchBytesMax = 256 << 20
