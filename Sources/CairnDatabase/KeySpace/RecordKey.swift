@@ -91,10 +91,10 @@ enum KeySpace {
 
     /// The plain `_id` that a filter asks for, if it asks for nothing else.
     static func soleID(in filter: Document) -> Value? {
-        guard let condition = filter.first, condition.isNamed("_id"), condition.bytes.count + 5 == filter.byteCount
+        guard let condition = filter.first, condition.isNamed("_id"), condition.bytes.count + 5 == filter.byteCount,
+            case let id = condition.value, isPlainID(id)
         else { return nil }
-        let id = condition.value
-        return isPlainID(id) ? id : nil
+        return id
     }
 
     static func recordKey(_ collection: CollectionID, id: Value, isClustered: Bool = false) -> [UInt8] {
