@@ -1,5 +1,5 @@
-/// A number that the cluster gives out itself, one after the other. Nobody outside can choose such numbers so that they
-/// collide, so a dictionary needs no SipHash for them, which costs more than the rest of a lookup.
+/// A number that the cluster gives out itself, one after the other. Nobody outside can choose such numbers so that
+/// they collide, so a dictionary needs no SipHash for them, which costs more than the rest of a lookup.
 public enum SerialNumber {
     /// What `_rawHashValue(seed:)` answers, by which dictionaries and sets ask for a hash.
     ///

@@ -12,7 +12,7 @@ import tempfile
 import time
 from collections.abc import Sequence
 
-# No simple share of 100 ms: hosts ration processors and disks in such periods, and one program would get every stall.
+# No simple share of 100 ms: a machine may stall in that rhythm, and one program would get every stall.
 TURN_SECONDS = 0.031
 
 

@@ -16,8 +16,9 @@ extension LoopActor {
         _ operation: (isolated Self) throws -> Result, file: StaticString = #fileID, line: UInt = #line
     ) rethrows -> Result {
         eventLoop.preconditionInEventLoop(file: file, line: line)
-        // Safety: the loop is the actor's executor, and an isolated parameter is passed like any other.
         return try withoutActuallyEscaping(operation) { (operation: @escaping (isolated Self) throws -> Result) in
+            // Safety: the caller is on the actor's executor, as checked above, and the two types differ only in
+            // isolation, which is not part of how a function is called.
             try unsafe unsafeBitCast(operation, to: ((Self) throws -> Result).self)(self)
         }
     }

@@ -122,8 +122,8 @@ extension Router {
     ) async throws(QueryError) -> RouterCursor {
         let given = try arguments.collation.flatMap { (given) throws(QueryError) in try Collation.parse(given) }
         let needsCollection = !pipeline.startsWithDocuments
-        // A long pipeline is far larger parsed than it was sent, and groups may work for long. So it is given up before
-        // they are asked, and parsed again should they have to be asked again.
+        // A long pipeline is far larger parsed than it was sent, and groups may work for long. So it is given up
+        // before they are asked, and parsed again should they have to be asked again.
         var parsed: Pipeline? = consume pipeline
         if needsCollection {
             let cursor = try await withOwners(of: namespace, context) {
