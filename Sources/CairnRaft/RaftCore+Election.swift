@@ -43,6 +43,7 @@ extension RaftCore {
         isQuiet = false
         votes.removeAll(keepingCapacity: true)
         term = term.next
+        leaderlessTerms += 1
         vote = id
         hardStateChanged = true
         verified = log.committed
@@ -50,6 +51,25 @@ extension RaftCore {
         resetElectionDeadline()
         // The vote for itself counts when it is on the disk, and so do these requests leave; see `persisted`.
         sendToVoters(.voteRequest(last: log.last, isTransfer: isTransfer))
+    }
+
+    /// Election timeouts that slow disks may add to the wait for a leader.
+    private static let extraTimeoutsMax: UInt64 = 4
+
+    /// Extends the wait for a leader while term and vote are on their way to the disk.
+    ///
+    /// An election takes two syncs in a row, the candidate's and a voter's. If they counted as waiting, busy disks that
+    /// a leader could live with would never allow another one. The voter's is taken to last as long as this one.
+    mutating func allowForSync(of nanoseconds: UInt64) {
+        let latest = clock + (2 + Self.extraTimeoutsMax) * electionNanoseconds
+        electionDeadline = min(electionDeadline + 2 * nanoseconds, latest)
+    }
+
+    /// How much longer an election may take after others came to nothing: a voter's disk may be slower than this one.
+    /// A pre-vote needs no disk, and is repeated as soon as ever.
+    var electionBackoff: UInt64 {
+        guard leaderlessTerms > 1, role != .preCandidate else { return 0 }
+        return min(2 * (leaderlessTerms - 1), Self.extraTimeoutsMax) * electionNanoseconds
     }
 
     private mutating func sendToVoters(_ kind: Message.Kind) {
@@ -134,6 +154,7 @@ extension RaftCore {
         precondition(role == .candidate && isHardStateDurable, "leader of \(term) on an undurable vote")
         role = .leader
         leader = id
+        leaderlessTerms = 0
         votes.removeAll(keepingCapacity: true)
         termStart = log.last.index.next
         heartbeatRound = 0

@@ -47,6 +47,8 @@ public struct RaftCore {
     var clock: UInt64 = 0
     var lastTick: UInt64
     var electionDeadline: UInt64 = 0
+    /// Terms that this replica has entered since it last knew of a leader.
+    var leaderlessTerms: UInt64 = 0
     /// When a leader was last heard of; within an election timeout of it this node helps nobody to depose it.
     var lastLeaderContact: UInt64?
     var leaderExcuse = Excuse()
@@ -209,9 +211,12 @@ public struct RaftCore {
         lastTick = self.now
         // Patience stands still with it: whoever wakes begins to wait anew.
         if isQuiet { return tickQuiet() }
-        clock += min(elapsed, electionNanoseconds / 2)
+        let counted = min(elapsed, electionNanoseconds / 2)
+        clock += counted
         if role == .leader {
             tickLeader()
+        } else if !isHardStateDurable {
+            allowForSync(of: counted)
         } else if clock >= electionDeadline, isPromotable {
             startPreVote()
         }
@@ -234,7 +239,7 @@ public struct RaftCore {
     }
 
     mutating func resetElectionDeadline() {
-        electionDeadline = clock + electionNanoseconds + random.next(below: electionNanoseconds)
+        electionDeadline = clock + electionNanoseconds + random.next(below: electionNanoseconds) + electionBackoff
     }
 
     /// Whether a leader was heard of so recently that its lease may rest on this node.
@@ -339,6 +344,7 @@ public struct RaftCore {
         isRemoved = false
         isQuiet = false
         lastLeaderContact = now
+        leaderlessTerms = 0
         leaderExcuse.end()
         resetElectionDeadline()
         return true
@@ -350,6 +356,7 @@ public struct RaftCore {
         precondition(term >= self.term, "term \(term) after \(self.term)")
         if term > self.term {
             self.term = term
+            leaderlessTerms += 1
             vote = nil
             hardStateChanged = true
             verified = log.committed

@@ -17,7 +17,7 @@ struct DeliberateDefectsInTheCore {
     @Test(arguments: DefectHunt.chosen(from: defects)) func isFound(defect: Defect) {
         let found = DefectHunt(
             "core", seedsMax: 10_000,
-            known: ["forgetVoteAtRestart": 1671, "skipJointConfiguration": 425, "leaseFromAnswer": 160]
+            known: ["forgetVoteAtRestart": 2522, "skipJointConfiguration": 425, "leaseFromAnswer": 160]
         ).hunt(defect.rawValue) { seed in
             Simulation(seed: seed, defects: Defects(defect)).run()
         }

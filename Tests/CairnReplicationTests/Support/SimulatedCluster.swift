@@ -318,6 +318,8 @@ final class SimulatedNode: PeerTransport, LogSink {
     /// Groups whose replicas were lost and made anew, in all lives.
     private(set) var rejoined: Set<GroupID> = []
     var logHangs = false
+    /// How much longer than others its log takes for each sync.
+    var slownessMilliseconds: UInt64 = 0
     /// Whether its loop does nothing, while frames wait and its deputy speaks for it.
     var isHeld = false
     /// Syncs the files of snapshots, unless that hangs.
@@ -511,7 +513,7 @@ final class SimulatedNode: PeerTransport, LogSink {
     // MARK: Log
 
     func submit(_ batch: LogBatch) {
-        let delay = cluster.random.next() % (cluster.syncMilliseconds + 1)
+        let delay = slownessMilliseconds + cluster.random.next() % (cluster.syncMilliseconds + 1)
         batches.append(
             (batch, max(cluster.now + delay * SimulatedCluster.millisecond, batches.last?.syncAt ?? 0), false))
     }
