@@ -59,6 +59,7 @@ extension DataGroup: ReplicatedStateMachine {
         let former = self.role
         guard role != former else { return }
         self.role = role
+        if case .follower(let leader) = role { onLeaderChange?(leader) } else { onLeaderChange?(node) }
         switch (former, role) {
         case (.follower, .follower): return
         case (.leader, _): loseOffice()

@@ -49,6 +49,8 @@ public final class DataGroup {
     weak var consensus: (any GroupConsensus)?
 
     public internal(set) var role: ReplicaRole = .follower(leader: nil)
+    /// Hears whom the replica takes for the leader, whenever its role changes.
+    package var onLeaderChange: ((NodeID?) -> Void)?
     /// Set while a leader whose tip was lost waits for what it proposed to be applied.
     var resumesAfter = LogIndex(rawValue: 0)
 

@@ -1,5 +1,6 @@
 """What must hold when nodes die, stop, lose each other and come back. Every test keeps a ledger of what was acknowledged."""
 
+import contextlib
 import threading
 import time
 
@@ -8,6 +9,7 @@ from conftest import Cluster
 from pymongo import MongoClient
 from pymongo.errors import AutoReconnect, OperationFailure, PyMongoError
 from pymongo.read_preferences import ReadPreference
+from test_connections import Connection
 from timing import Late, in_time
 
 
@@ -150,6 +152,25 @@ def test_A10_a_leader_that_hears_nothing_steps_down(cluster):
     cluster.node(others[0]).ledger.oneway.insert_one({})
     cluster.run("heal")
     cluster.wait_for_leaders()
+
+
+def test_A10_no_loop_waits_for_a_silent_leader_that_its_node_knows_to_be_replaced(cluster):
+    def insert(connection):
+        began = time.monotonic()
+        assert connection.ask({"insert": "silent", "documents": [{}] * 100})["n"] == 100
+        return time.monotonic() - began
+
+    cluster.settle()
+    with contextlib.ExitStack() as stack:
+        # Some on each loop, and each writes to all groups.
+        connections = [stack.enter_context(Connection(cluster.addresses[0])) for _ in range(4)]
+        for connection in connections:
+            insert(connection)
+        cluster.run("partition", 1, 2, "/", 3, "--one-way")
+        cluster.wait_for_leaders(among=[1, 2])
+        longest = max(map(insert, connections))
+    # A silent peer is given up after 2 s.
+    in_time(longest < 1.5, f"an insert took {longest:.1f} s")
 
 
 def test_A06_a_node_that_was_cut_off_returns_without_an_election(cluster):

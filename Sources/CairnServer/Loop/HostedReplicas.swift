@@ -19,6 +19,8 @@ final class HostedReplicas {
     private(set) var groupsInOrder: [DataGroup] = []
     /// Replicas that left, whose files go as soon as the log has forgotten them.
     var retired: [DataGroup] = []
+    /// Whom the replicas on the node's other loops follow.
+    var leadersOfSiblings: [GroupID: NodeID] = [:]
     /// Of what the groups do in the background.
     let backgroundPace = BackgroundPace()
     let largeWritePace = LargeWritePace()
@@ -154,7 +156,8 @@ final class HostedReplicas {
         setNeedsFlush()
     }
 
-    func leader(of group: GroupID) -> NodeID? { host?.leader(of: group) }
+    /// Whom the node's replica takes for the leader, on whichever loop that lives.
+    func leader(of group: GroupID) -> NodeID? { host?.leader(of: group) ?? leadersOfSiblings[group] }
 
     // MARK: - The end of a turn
 

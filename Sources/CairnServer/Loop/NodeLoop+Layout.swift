@@ -1,6 +1,7 @@
 import CairnDatabase
 import CairnQuery
 import CairnRaft
+import CairnReplica
 import CairnReplication
 import CairnSharding
 import NIOCore
@@ -37,6 +38,7 @@ extension NodeLoop {
                 // Under the configuration's own layout every node begins; later, a replica is added to what there is.
                 let (group, isNewcomer) = try storage.openGroup(
                     description.id, isNew: layout.version > 0, on: self)
+                tellSiblings(whoLeads: group)
                 if let damage = group.damage {
                     shared.logger.error(
                         "a tablet is damaged", metadata: ["group": "\(description.id)", "reason": "\(damage)"])
@@ -56,6 +58,14 @@ extension NodeLoop {
                 replicas.add(group)
             }
             host.place(description.id, voters: description.voters, preferredLeader: description.preferredLeader)
+        }
+    }
+
+    /// Their routers would else go on asking a former leader, and wait for seconds if that is silent.
+    private func tellSiblings(whoLeads replica: DataGroup) {
+        let (others, group) = (siblings.filter { $0 !== self }, replica.group)
+        replica.onLeaderChange = { leader in
+            for other in others { other.onLoop { $0.replicas.leadersOfSiblings[group] = leader } }
         }
     }
 

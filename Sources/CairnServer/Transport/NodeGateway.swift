@@ -57,10 +57,7 @@ final class NodeGateway: GroupGateway {
     var ownNode: NodeID? { node }
 
     func leader(of group: GroupID) -> NodeID? {
-        loop.assumeIsolated { loop in
-            let owner = loop.loop(of: group)
-            return owner === loop ? loop.replicas.leader(of: group) : nil
-        }
+        loop.assumeIsolated { $0.replicas.leader(of: group) }
     }
 }
 
