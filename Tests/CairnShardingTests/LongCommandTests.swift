@@ -60,6 +60,29 @@ import Testing
         #expect(limit == nil ? seconds == 60 : (39...40).contains(seconds))
     }
 
+    @Test(arguments: [60, 3_600] as [UInt64]) func F09_aCursorWaitsForItsCrowdedReplica(seconds: UInt64) async throws {
+        let cluster = try TestCluster(groups: 1)
+        #expect(try await cluster.insert("c", (0..<900).map { ["_id": .int32($0)] })["n"] == 900)
+        let first = try #require(try await cluster.ok(["find": "c", "batchSize": 2])["cursor"]?.asDocument)
+        let more: Document = ["getMore": try #require(first["id"]), "collection": "c"]
+        let end = cluster.clock.nanoseconds + seconds * 1_000_000_000
+        cluster.isCrowded = { request, _ in request.operation == .getMore && cluster.clock.nanoseconds < end }
+        if seconds < 600 {
+            #expect(try await cluster.ok(more)["cursor"]?.asDocument?["nextBatch"]?.asArray?.count == 898)
+            #expect(cluster.clock.nanoseconds >= end)
+        } else {
+            try await cluster.fails(.hostUnreachable, more)
+        }
+    }
+
+    @Test func aGroupThatIsGivenUpIsNamedWithWhatItsNodesSaid() async throws {
+        let cluster = try await cluster()
+        try cluster.group(2).loseOffice(losingEntries: false)
+        #expect(
+            try await cluster.fails(.hostUnreachable, ["find": "c"])["errmsg"]
+                == "group 2 has no leader that could be found (asked for group 2: node 1: knows of no leader)")
+    }
+
     @Test func F02_aGroupThatStaysCrowdedIsGivenUpAfterTenMinutes() async throws {
         let cluster = try await cluster()
         let began = cluster.clock.nanoseconds

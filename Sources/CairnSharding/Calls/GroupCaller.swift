@@ -195,6 +195,8 @@ private final class Attempt {
     private var token: UInt64?
     /// Of a write of which a copy may still be on its way.
     private var repetition: Repetition?
+    /// Why each node that was asked has not helped, the last time.
+    private var refusals: [NodeID: String] = [:]
 
     /// A write outlives its client, so one without a deadline needs an end of its own.
     private static let crowdedNanosecondsMax: UInt64 = 600_000_000_000
@@ -273,6 +275,10 @@ private final class Attempt {
             return
         }
         if case .success(let reply) = result { caller.hear(reply.time) }
+        // A read of several groups has other ways to go.
+        if case .failure(let failure) = result, failure.isCrowded, question.request.groups.isEmpty {
+            return waitForRoom(result)
+        }
         if question.node != nil { return finish(result) }
         switch result {
         case .success:
@@ -280,25 +286,28 @@ private final class Attempt {
             finish(result)
         case .failure(.notLeader(let hint)):
             notLeader(node, hint: hint)
-        case .failure(let failure) where failure.isCrowded:
-            // A leader that works off a queue is not lost, so it is waited for far longer. Each try sends the whole
-            // request again, so a long one comes less often.
-            let now = caller.clock.nanoseconds
-            let since = crowdedSince ?? now
-            guard now - since < Self.crowdedNanosecondsMax else { return finish(result) }
-            (crowdedSince, patienceEnd) = (since, nil)
-            again(result, lingering: UInt64(question.request.encodedBytesMax) * Self.lingerNanosecondsPerByte)
-        case .failure(.unavailable):
+        case .failure(.unavailable(let reason)):
             // The request may have been carried out. A cursor moves with each getMore, so that one cannot be repeated.
             guard question.request.isRepeatable else { return finish(result) }
             noteUnknownOutcome()
+            refusals[node] = reason
             caller.leaders.doubt(node, of: question.group)
-            again(result)
+            again(unavailable(reason))
         case .failure(.needsDescriptor):
             install(at: node, result)
         case .failure(.staleEpoch), .failure(.droppedCollection), .failure(.claimLost), .failure(.error):
             finish(result)
         }
+    }
+
+    /// A replica that works off a queue is not lost, so it is waited for far longer. It has done nothing of the
+    /// request, so even a `getMore` may be repeated. Each try sends all of it again, so a long one comes less often.
+    private func waitForRoom(_ result: GroupResult) {
+        let now = caller.clock.nanoseconds
+        let since = crowdedSince ?? now
+        guard now - since < Self.crowdedNanosecondsMax else { return finish(result) }
+        (crowdedSince, patienceEnd) = (since, nil)
+        again(result, lingering: UInt64(question.request.encodedBytesMax) * Self.lingerNanosecondsPerByte)
     }
 
     private func noteUnknownOutcome() {
@@ -310,26 +319,34 @@ private final class Attempt {
 
     private func notLeader(_ node: NodeID, hint: NodeID?) {
         let group = question.group
+        refusals[node] = hint.map { "takes node \($0.rawValue) for the leader" } ?? "knows of no leader"
         if let hint, hint != node, redirections < 3 {
             redirections += 1
             caller.leaders.note(leader: hint, of: group)
             return send(to: hint)
         }
         caller.leaders.doubt(node, of: group)
-        again(.failure(.unavailable("group \(group.rawValue) has no leader that could be found")))
+        again(unavailable("group \(group.rawValue) has no leader that could be found"))
+    }
+
+    /// The last refusal alone is a matter of chance. All of them tell a cut network from an election that fails.
+    private func unavailable(_ reason: String) -> GroupResult {
+        let answers = refusals.sorted { $0.key < $1.key }.map { "node \($0.key.rawValue): \($0.value)" }
+        return .failure(
+            .unavailable("\(reason) (asked for group \(question.group.rawValue): \(answers.joined(separator: "; ")))"))
     }
 
     /// Asks again after a pause, or ends with `result` when the time is up.
     ///
     /// - Parameter lingering: nanoseconds by which the pauses may grow beyond the usual.
-    private func again(_ result: GroupResult, lingering: UInt64 = 0) {
+    private func again(_ result: @autoclosure () -> GroupResult, lingering: UInt64 = 0) {
         redirections = 0
         let now = caller.clock.nanoseconds
         // A node that was lost after it had worked for longer than that is no reason to give up at once.
         if now - askedAt > caller.options.commandNanoseconds { patienceEnd = nil }
         let end = patienceEnd ?? now + caller.options.commandNanoseconds
         patienceEnd = end
-        guard now + pause < min(deadline, end) else { return finish(result) }
+        guard now + pause < min(deadline, end) else { return finish(result()) }
         // A random share keeps routers that lost the same leader from asking in step.
         let wait = pause / 2 + caller.random() % (pause / 2 + 1)
         pause = min(pause * 2, caller.options.retryPauseNanosecondsMax + lingering)

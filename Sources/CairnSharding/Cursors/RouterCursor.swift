@@ -397,6 +397,8 @@ final class RouterCursor {
                 streams[index].buffer = reply.documents[...]
             case .failure(.error(let error)):
                 throw error
+            case .failure(let failure) where failure.isCrowded:
+                throw QueryError(failure)
             case .failure:
                 if let limit = context.limit, router.clock.nanoseconds >= limit {
                     throw QueryError(.maxTimeMSExpired, "operation exceeded time limit")
