@@ -555,6 +555,18 @@ def test_F04_long_lists(beside, db):
     assert sum("seen" in value for value in db.lists.find_one()["values"]) == 10_000
 
 
+@pytest.mark.parametrize("field", ["_id", "n"])
+def test_F04_each_kind_of_query_takes_a_list_of_megabytes_to_all_groups(db, field):
+    spread = db.create_collection("spread", placement="spread")
+    fill(spread, 100)
+    even = list(range(0, 100, 2))
+    wanted = {field: {"$in": [*even, *(f"{n:01000}" for n in range(2_000))]}}
+    assert db.command("count", "spread", query=wanted)["n"] == spread.count_documents(wanted) == len(even)
+    assert sorted(spread.distinct("n", wanted)) == even
+    assert [document["n"] for document in spread.find(wanted).sort("n").limit(30)] == even[:30]
+    assert spread.find_one_and_delete(wanted, sort=[("n", -1)])["n"] == even[-1]
+
+
 def test_F04_long_lists_from_many_clients(beside, db):
     clients, values = size(4, 24), list(range(size(50_000, 500_000)))
     spread = db.create_collection("spread", placement="spread")

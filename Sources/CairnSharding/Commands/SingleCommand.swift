@@ -145,7 +145,9 @@ extension Router {
             // No more than the first batch, so that no cursor is left.
             query.limit > 0, query.limit <= query.batchSize ?? Self.pageMax
         else { return false }
-        guard let request = jointRequest(.find, query.wholeBody, on: descriptor.groups, of: descriptor),
+        guard
+            let request = jointRequest(
+                .find, query.wholeBody, copying: query.byteCount, on: descriptor.groups, of: descriptor),
             let node = ReadRoute.jointNode(
                 for: request, in: readSurroundings, now: clock.nanoseconds, &readMemory, random: random)
         else { return false }

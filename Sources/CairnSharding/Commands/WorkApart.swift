@@ -120,6 +120,27 @@ extension Router {
         }
     }
 
+    /// One question for each target. To make them copies the query several times, so another thread does that for one
+    /// of many bytes.
+    func questions(
+        _ operation: GroupOperation, to targets: Targets, of descriptor: CollectionDescriptor, copying byteCount: Int,
+        _ body: @escaping @Sendable () -> Document
+    ) async -> [Question] {
+        guard byteCount > Self.bytesCopiedAtOnce, let workers else {
+            return targets.questions(operation, body(), of: descriptor)
+        }
+        return await withCheckedContinuation { continuation in
+            workers.run({ targets.questions(operation, body(), of: descriptor) }) { continuation.resume(returning: $0) }
+        }
+    }
+
+    /// The same for a query that needs nothing added.
+    func questions(
+        _ operation: GroupOperation, _ query: FindBody, to targets: Targets, of descriptor: CollectionDescriptor
+    ) async -> [Question] {
+        await questions(operation, to: targets, of: descriptor, copying: query.filter.byteCount) { query.document }
+    }
+
     /// The one chunk that can hold what a filter means: the collection's only one, or that of the `_id` that it names.
     ///
     /// - Parameter given: the statement's collation.

@@ -231,7 +231,7 @@ final class CopyTransfer {
         var new: [(version: Version, cursors: [CursorStream])] = []
         var nothing = FindBody()
         nothing.batchSize = 0
-        let read = GroupRead(.find, on: Targets(owners), of: source) { nothing.document }
+        let read = GroupRead(.find, on: Targets(owners), of: source) { [nothing] in nothing.document }
         do throws(QueryError) {
             for version in versions {
                 new.append((version, try await router.open(read, context.reading(at: version)).streams))

@@ -167,6 +167,7 @@ extension Router {
         var read = GroupRead(.aggregate, on: targets, of: descriptor) {
             arguments.groupBody(isWhole ? arguments.stages : split.shard, isWhole: isWhole, joining: joined ?? [])
         }
+        read.byteCount = arguments.byteCount
         if !isRepeated, groups.count > 1 {
             read.jointRequest = jointRequest(pipeline, arguments, on: groups, of: descriptor)
         }
@@ -182,8 +183,9 @@ extension Router {
     ) -> GroupRequest? {
         guard let joined = pipeline.needsForeignDocuments ? joinedDescriptors(of: pipeline, descriptor.database) : []
         else { return nil }
-        let body = arguments.groupBody(arguments.stages, isWhole: true, joining: joined)
-        return jointRequest(.aggregate, body, on: Set(groups).union(joined.flatMap(\.groups)).sorted(), of: descriptor)
+        return jointRequest(
+            .aggregate, arguments.groupBody(arguments.stages, isWhole: true, joining: joined),
+            copying: arguments.byteCount, on: Set(groups).union(joined.flatMap(\.groups)).sorted(), of: descriptor)
     }
 
     /// The collections that a pipeline joins with, as its group is told of them, when that one group has all of them
@@ -301,6 +303,9 @@ struct AggregateArguments {
     var allowsDiskUse = true
     /// Whether a client is given the results, and no stage of another pipeline.
     var isAnswer = true
+
+    /// Of the parts that may be long.
+    var byteCount: Int { stages.byteCount + (variables?.byteCount ?? 0) }
 
     /// What a group is asked.
     func groupBody(_ stages: [Document], isWhole: Bool, joining joined: [CollectionDescriptor]) -> Document {

@@ -39,7 +39,7 @@ extension Router {
         let answered = try await withOwners(of: namespace, context) { (descriptor, _) async throws(QueryError) in
             let collation = try descriptor.collation(asGiven: query.collation)
             let targets = try await targets(for: query.filter, in: descriptor, collation, context)
-            let questions = targets.questions(operation, query.document, of: descriptor)
+            let questions = await questions(operation, query, to: targets, of: descriptor)
             return (try await caller.ask(questions, context).replies(), collation)
         }
         if let answered { return answered }

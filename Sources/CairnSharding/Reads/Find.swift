@@ -74,9 +74,11 @@ extension Router {
         var read = GroupRead(.find, on: targets, of: descriptor) { [query, isSorted] in
             query.groupBody(isMerged: isMerged, withoutProjection: isSorted)
         }
+        read.byteCount = given.byteCount
         // Documents that come group by group, or by the fields of an index that is named, would come in another order.
         if order != nil, isSorted || given.hint == nil, given.collectionOnlyOption == nil {
-            read.jointRequest = jointRequest(.find, given.wholeBody, on: targets.groups, of: descriptor)
+            read.jointRequest = jointRequest(
+                .find, given.wholeBody, copying: read.byteCount, on: targets.groups, of: descriptor)
         }
         if isSorted, let order, let count = query.share(of: targets.chunks.count) {
             read.share = GroupRead.Share(
@@ -117,6 +119,9 @@ struct FindArguments {
     /// Whether the keys of the index that is used are wanted instead of documents.
     var returnsKey = false
     var showsRecordID = false
+
+    /// Of the parts that may be long.
+    var byteCount: Int { filter.byteCount + (projection?.byteCount ?? 0) + (variables?.byteCount ?? 0) }
 
     /// The option that only a collection can be asked for, no pipeline.
     var collectionOnlyOption: String? {

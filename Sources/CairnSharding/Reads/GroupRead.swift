@@ -5,7 +5,7 @@ import CairnQuery
 struct GroupRead {
     /// The first documents in an order, of which each chunk is asked for `count`.
     struct Share {
-        let body: () -> Document
+        let body: @Sendable () -> Document
         let count: Int64
         let needed: Int64
         let order: SortSpecification
@@ -15,14 +15,16 @@ struct GroupRead {
     let targets: Targets
     let descriptor: CollectionDescriptor
     /// What each chunk is asked for all that it may have to give.
-    let body: () -> Document
+    let body: @Sendable () -> Document
     /// What one node is asked for the whole result.
     var jointRequest: GroupRequest?
     var share: Share?
+    /// About how long the query is.
+    var byteCount = 0
 
     init(
         _ operation: GroupOperation, on targets: Targets, of descriptor: CollectionDescriptor,
-        body: @escaping () -> Document
+        body: @escaping @Sendable () -> Document
     ) {
         self.operation = operation
         self.targets = targets
@@ -74,9 +76,13 @@ extension Router {
     private func askEach(
         _ read: GroupRead, _ share: GroupRead.Share?, at moment: ReadRoute.Moment, _ context: CommandContext
     ) async throws(QueryError) -> ([CursorStream], ReadRoute.Outcome) {
-        var body = ReadBody(share?.body() ?? read.body())
-        if moment == .settled { body.askForSettledVersion() }
-        var questions = read.targets.questions(read.operation, body.document, of: read.descriptor)
+        let makeBody = share?.body ?? read.body
+        var questions = await questions(read.operation, to: read.targets, of: read.descriptor, copying: read.byteCount)
+        {
+            var body = ReadBody(makeBody())
+            if moment == .settled { body.askForSettledVersion() }
+            return body.document
+        }
         let agreed =
             moment == .agreed
             ? try await agreedVersions(of: read.targets.groups, for: read.descriptor.id, context) : nil
@@ -129,11 +135,16 @@ extension Router {
     /// Documents of an answer; what has more is read through cursors.
     private static let jointDocumentsMax: Int64 = 1_000
 
-    /// - Parameter body: as for one group that has everything.
+    /// - Parameters:
+    ///   - body: as for one group that has everything.
+    ///   - byteCount: that it has at least. A long one is not even made.
     /// - Returns: nil when the body is too long to be a short query's.
     func jointRequest(
-        _ operation: GroupOperation, _ body: Document, on groups: [GroupID], of descriptor: CollectionDescriptor
+        _ operation: GroupOperation, _ body: @autoclosure () -> Document, copying byteCount: Int, on groups: [GroupID],
+        of descriptor: CollectionDescriptor
     ) -> GroupRequest? {
+        guard byteCount <= options.argumentBytesAtOnce else { return nil }
+        let body = body()
         guard body.byteCount <= options.argumentBytesAtOnce else { return nil }
         var whole = ReadBody(body)
         whole.batchSize = Self.jointDocumentsMax

@@ -89,7 +89,7 @@ extension Router {
         var body = FindBody(filter: change.filter, projection: change.sort == nil ? ["_id": 1] : nil, first: 1)
         (body.sort, body.hint) = (change.sort, change.hint)
         (body.collation, body.variables) = (change.collation, change.variables)
-        let questions = targets.questions(.find, body.document, of: descriptor)
+        let questions = await questions(.find, body, to: targets, of: descriptor)
         let replies = try await caller.ask(questions + confirmations, context).replies()
         let firsts = zip(targets.chunks, replies).compactMap { chunk, reply in
             reply.documents.first.map { (chunk: chunk, document: $0) }
