@@ -45,14 +45,18 @@ def connect(node):
 
 
 def wait_for(node, **wanted):
-    deadline = time.monotonic() + 30
     with Connection(node.addresses[0]) as connection:
-        while True:
-            found = connection.ask({"serverStatus": 1})["connections"]
-            if all(found.get(name, 0) == value for name, value in wanted.items()):
-                return
-            in_time(time.monotonic() < deadline, f"{found} and not {wanted}")
-            time.sleep(0.02)
+        await_status(connection, **wanted)
+
+
+def await_status(connection, **wanted):
+    deadline = time.monotonic() + 30
+    while True:
+        found = connection.ask({"serverStatus": 1})["connections"]
+        if all(found.get(name, 0) == value for name, value in wanted.items()):
+            return
+        in_time(time.monotonic() < deadline, f"{found} and not {wanted}")
+        time.sleep(0.02)
 
 
 @contextlib.contextmanager
@@ -198,6 +202,39 @@ def test_F07_a_write_that_waits_for_room_outlasts_its_client(node, connect):
     while counter.ask({"count": "left"})["n"] < 2:
         in_time(time.monotonic() < deadline, "the writes were not carried out")
         time.sleep(0.02)
+
+
+def test_F07_clients_that_write_and_leave_count_until_that_is_done():
+    places = 20
+    cluster = Cluster(environment={"CAIRN_NODE_CONNECTIONS": str(places)})
+    insert = {"insert": "left", "documents": [{}]}
+    try:
+        address = cluster.up().addresses[0]
+        with Connection(address) as staying:
+            await_status(staying, available=places - 1)
+            assert staying.ask(insert)["n"] == 1
+            for number in (2, 3):
+                cluster.run("pause", number)
+            left, began = 0, time.monotonic()
+            while left < 2 * places:
+                with Connection(address) as leaving:
+                    try:
+                        leaving.ask({"ping": 1})
+                    except (AssertionError, ConnectionError):
+                        break
+                    leaving.socket.sendall(message(1, insert, MORE_TO_COME) * 3)
+                left += 1
+                await_status(staying, current=1)
+            # A router gives the writes up after 15 s.
+            in_time(time.monotonic() - began < 10, "the clients were too slow")
+            assert left == places - 1
+            for number in (2, 3):
+                cluster.run("resume", number)
+            await_status(staying, draining=0)
+            assert staying.ask({"count": "left"})["n"] == 1 + 3 * left
+        wait_for(cluster, available=places - 1)
+    finally:
+        cluster.remove()
 
 
 def test_F07_answers_keep_their_order_while_room_is_scarce(connect):

@@ -171,6 +171,7 @@ enum DiagnosticCommands {
         let configuration = node.shared.configuration
         let memory = MachineFacts.residentBytes()
         let connections = node.shared.connectionCount
+        let available = configuration.connectionsMax - connections.open - connections.draining
         let uptime = node.clock.nanoseconds - node.shared.startedAtNanoseconds
         var status: Document = [
             "host": .string(BSONString(configuration.address.client.description)),
@@ -181,7 +182,8 @@ enum DiagnosticCommands {
             "localTime": .date(milliseconds: node.clock.wallMilliseconds),
             "connections": [
                 "current": .int32(Int32(connections.open)),
-                "available": .int32(Int32(max(configuration.connectionsMax - connections.open, 0))),
+                "available": .int32(Int32(max(available, 0))),
+                "draining": .int32(Int32(connections.draining)),
                 "totalCreated": .int64(Int64(connections.everOpened)),
                 // Bytes of answers that clients have not taken.
                 "unsentBytes": .int64(Int64(connections.unsent.count)),

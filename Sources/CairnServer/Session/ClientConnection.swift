@@ -56,6 +56,8 @@ final class ClientConnection {
     var isPutOff = false
     /// Whether the client is gone. Writes that it has sent are carried out all the same.
     var isClosed = false
+    /// Whether it is closed and still counts against the node's limit.
+    var isDraining = false
     /// Whether the connection ends with the last answer that it owes.
     var isEnding = false
     /// Whether somebody wants the operation stopped.

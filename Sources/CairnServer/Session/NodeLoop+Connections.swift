@@ -16,7 +16,8 @@ extension NodeLoop {
         guard let connection = sessions.remove(id) else { return }
         connection.isClosed = true
         connection.incoming = nil
-        if !connection.isAnswering, connection.waiting.isEmpty { releaseRoom(of: connection) }
+        connection.isDraining = connection.isAnswering || !connection.waiting.isEmpty
+        if connection.isDraining { shared.connectionCount.beginDraining() } else { releaseRoom(of: connection) }
         noteUnsent(of: connection)
         // A write goes on without its client, who may not even wait for an answer (`w: 0`). What is still being read
         // may be one.
@@ -107,7 +108,9 @@ extension NodeLoop {
             connection.adjustReading()
         }
         claimRoomForIncoming(on: connection)
-        if connection.isEnding, !connection.isAnswering, connection.waiting.isEmpty { finish(connection) }
+        guard !connection.isAnswering, connection.waiting.isEmpty else { return }
+        if exchange(&connection.isDraining, with: false) { shared.connectionCount.endDraining() }
+        if connection.isEnding { finish(connection) }
     }
 
     func proceedInNextTurn(on connection: ClientConnection, in lane: Lane = .pipelined) {

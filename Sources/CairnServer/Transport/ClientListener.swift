@@ -48,10 +48,11 @@ final class ConnectionCount: Sendable {
     let unsent = UnsentBytes()
     private let current = Atomic(0)
     private let total = Atomic(0)
+    private let unfinished = Atomic(0)
 
-    /// Counts a new connection unless there are `limit` already.
+    /// Counts a new connection unless there are `limit` already, with those that are ``draining``.
     func open(limit: Int) -> Bool {
-        if current.wrappingAdd(1, ordering: .relaxed).newValue > limit {
+        if current.wrappingAdd(1, ordering: .relaxed).newValue + draining > limit {
             current.wrappingSubtract(1, ordering: .relaxed)
             return false
         }
@@ -61,7 +62,14 @@ final class ConnectionCount: Sendable {
 
     func close() { current.wrappingSubtract(1, ordering: .relaxed) }
 
+    func beginDraining() { unfinished.wrappingAdd(1, ordering: .relaxed) }
+
+    func endDraining() { unfinished.wrappingSubtract(1, ordering: .relaxed) }
+
     var open: Int { current.load(ordering: .relaxed) }
+    /// Closed connections whose requests are not done. If they gave up their places, clients that write and leave could
+    /// pile up work without end.
+    var draining: Int { unfinished.load(ordering: .relaxed) }
     var everOpened: Int { total.load(ordering: .relaxed) }
 }
 
