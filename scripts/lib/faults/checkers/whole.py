@@ -11,6 +11,7 @@ from pymongo.errors import OperationFailure, PyMongoError
 
 from faults import closing
 from faults.checkers.verdict import Verdict, judged
+from faults.cluster import Trouble
 from faults.history import OK
 from faults.wire import ask
 from faults.workload import DATABASE
@@ -116,24 +117,23 @@ def damage_verdict(cluster, seconds=15):
 
 
 def lead_everything(cluster, number, deadline):
-    """Has a node lead every group of which it has a vote. False if it does not by the deadline."""
-    with MongoClient(cluster.uri, serverSelectionTimeoutMS=10000) as client:
-        while time.monotonic() < deadline:
-            leaders, status = cluster.leaders(), cluster.status(number)
-            groups = [r["group"] for r in status["groups"] if number in r["voters"]] if status else []
-            waiting = [group for group in groups if leaders.get(group) != number]
-            if groups and not waiting:
-                return True
-            # A group that has fallen silent hears of its new leader when somebody needs it.
-            try:
-                for collection in client[DATABASE].list_collection_names():
-                    client[DATABASE][collection].count_documents({"no such field": 1})
-            except PyMongoError:
-                pass
-            for group in waiting:
-                ask(cluster.nodes[number].client, {"cairnMoveLeader": 1, "group": group, "node": number}, 5.0)
-            time.sleep(0.2)
-    return False
+    """Has a node lead every group of which it has a vote. Raises Trouble, with the reason, at the deadline."""
+    while True:
+        # A node that shares its processors may take seconds to answer.
+        statuses = cluster.statuses(seconds=5.0)
+        leaders = cluster.leaders_in(statuses)
+        groups = [r["group"] for r in statuses.get(number, {}).get("groups", []) if number in r["voters"]]
+        reasons = [] if groups else ["it has no vote" if number in statuses else "it does not answer"]
+        for group in (group for group in groups if leaders[group] != number):
+            reply = ask(cluster.nodes[number].client, {"cairnMoveLeader": 1, "group": group, "node": number}, 5.0)
+            applied = {n: r["appliedIndex"] for n, s in statuses.items() for r in s["groups"] if r["group"] == group}
+            reasons.append(f"group {group} is led by {leaders[group] or 'nobody'}, nodes have applied {applied}, "
+                           f"the move: {reply.get('errmsg', 'accepted') if reply else 'no answer'}")
+        if not reasons:
+            return
+        if time.monotonic() > deadline:
+            raise Trouble(f"node {number} does not lead all of its groups: {'; '.join(reasons)}")
+        time.sleep(0.2)
 
 
 def replicas_verdict(cluster, seconds=90):
@@ -145,8 +145,10 @@ def replicas_verdict(cluster, seconds=90):
     deadline = time.monotonic() + seconds
     problems, seen, looked = [], {}, 0
     for number in cluster.numbers:
-        if not lead_everything(cluster, number, deadline):
-            return Verdict(name, None, f"no time: node {number} does not lead all of its groups after {seconds} s")
+        try:
+            lead_everything(cluster, number, deadline)
+        except Trouble as trouble:
+            return Verdict(name, None, f"no time: after {seconds} s {trouble}")
         address = closing.uri(cluster.nodes[number].client, "directConnection=true")
         with MongoClient(address, serverSelectionTimeoutMS=10000) as client:
             try:

@@ -34,21 +34,27 @@ def unlucky(fault):
 def heal(cluster, number):
     """Waits until a node has noticed what is damaged, and has got it anew. What is not read is not noticed, so all of it is
     read, and from this node."""
-    deadline, last = time.monotonic() + HEAL_SECONDS, "nothing was read"
-    while time.monotonic() < deadline:
-        status = cluster.status(number)
-        whole = status and all("failure" not in replica and number in replica["voters"] for replica in status["groups"])
-        if whole and lead_everything(cluster, number, min(deadline, time.monotonic() + 20)):
-            try:
-                with MongoClient(cluster.uri, serverSelectionTimeoutMS=5000) as client:
-                    contents(client[DATABASE])
-                status = cluster.status(number)
-                if status and not any("failure" in replica for replica in status["groups"]):
-                    return
-            except PyMongoError as failure:
-                last = str(failure)[:200]
+    deadline = time.monotonic() + HEAL_SECONDS
+    while True:
+        try:
+            require_whole(cluster, number)
+            lead_everything(cluster, number, min(deadline, time.monotonic() + 20))
+            with MongoClient(cluster.uri, serverSelectionTimeoutMS=5000) as client:
+                contents(client[DATABASE])
+            return require_whole(cluster, number)
+        except (Trouble, PyMongoError) as failure:
+            if time.monotonic() > deadline:
+                late = f"node {number} is not whole {HEAL_SECONDS} s after its disk was damaged"
+                raise Trouble(f"{late}; {str(failure)[:600]}") from failure
         time.sleep(0.3)
-    raise Trouble(f"node {number} is not whole {HEAL_SECONDS} s after its disk was damaged; {last}")
+
+
+def require_whole(cluster, number):
+    if not (status := cluster.status(number, seconds=5.0)):
+        raise Trouble("it does not answer")
+    for replica in status["groups"]:
+        if "failure" in replica or number not in replica["voters"]:
+            raise Trouble(f"group {replica['group']}: {replica.get('failure', 'it has no vote')}")
 
 
 class Disturbed(Fault):
