@@ -44,7 +44,7 @@ import Testing
 
     @Test(.enabled(if: Defects.areCompiledIn), arguments: DefectHunt.chosen(from: defects))
     func aDeliberateBugIsFound(defect: Defect) {
-        let found = DefectHunt("streams", seedsMax: 40, known: ["watchFormerGroups": 5]).hunt(defect.rawValue) { seed in
+        let found = DefectHunt("streams", seedsMax: 40, known: ["watchFormerGroups": 6]).hunt(defect.rawValue) { seed in
             Self.simulation(seed, defects: Defects(defect)).run()
         }
         #expect(found != nil, "no seed finds \(defect)")
