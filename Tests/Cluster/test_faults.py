@@ -169,6 +169,9 @@ def test_A10_no_loop_waits_for_a_silent_leader_that_its_node_knows_to_be_replace
         cluster.run("partition", 1, 2, "/", 3, "--one-way")
         cluster.wait_for_leaders(among=[1, 2])
         longest = max(map(insert, connections))
+    cluster.run("heal")
+    # The next test would take a late handover for an election.
+    cluster.settle()
     # A silent peer is given up after 2 s.
     in_time(longest < 1.5, f"an insert took {longest:.1f} s")
 
