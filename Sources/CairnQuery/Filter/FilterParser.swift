@@ -239,6 +239,8 @@ struct FilterParser {
         var values: [Value] = []
         var patterns: [RegexProgram] = []
         try FilterNode.count(array.document.byteCount >> 6)
+        // An array that grows leaves as much memory behind as it ends up with, in the heap of each thread that parses.
+        values.reserveCapacity(array.count)
         for element in array {
             // To be hashed, sorted and made into keys. As many as a document has room for are within what a write may take.
             try WorkMeter.count(4)
