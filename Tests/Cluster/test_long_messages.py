@@ -6,6 +6,7 @@ import pathlib
 import random
 import select
 import time
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -225,9 +226,12 @@ def test_F07_clients_that_write_and_leave_count_until_that_is_done():
                     leaving.socket.sendall(message(1, insert, MORE_TO_COME) * 3)
                 left += 1
                 await_status(staying, current=1)
+            with urllib.request.urlopen(f"http://127.0.0.1:{cluster.base + 1000}/metrics", timeout=30) as page:
+                metrics = page.read().decode().splitlines()
             # A router gives the writes up after 15 s.
             in_time(time.monotonic() - began < 10, "the clients were too slow")
             assert left == places - 1
+            assert f"cairn_client_connections_draining {left}" in metrics
             for number in (2, 3):
                 cluster.run("resume", number)
             await_status(staying, draining=0)

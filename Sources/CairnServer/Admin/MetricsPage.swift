@@ -12,6 +12,9 @@ enum MetricsPage {
             shared.counters.all.map { ("kind=\"\($0.name)\"", "\($0.count)") })
         page.add("cairn_client_connections", .gauge, "Open client connections.", shared.connectionCount.open)
         page.add(
+            "cairn_client_connections_draining", .gauge, "Closed client connections whose requests are not done.",
+            shared.connectionCount.draining)
+        page.add(
             "cairn_client_unsent_bytes", .gauge, "Bytes of answers that clients have not taken.",
             shared.connectionCount.unsent.count)
         let (held, waiting) = shared.requestRoom.withLock { ($0.heldBytes, $0.waitingCount) }

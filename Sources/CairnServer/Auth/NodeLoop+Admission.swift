@@ -75,7 +75,7 @@ extension NodeLoop {
     /// completes messages, unless the node is short of connections for users.
     func dismissStrangers() {
         let now = NIODeadline.now()
-        let isCrowded = shared.connectionCount.open * 10 >= shared.configuration.connectionsMax * 9
+        let isCrowded = shared.connectionCount.placesTaken * 10 >= shared.configuration.connectionsMax * 9
         var dismissed = 0
         for connection in sessions.connections.values where connection.login.account == nil {
             // A `hello` that waits for news is a message too.

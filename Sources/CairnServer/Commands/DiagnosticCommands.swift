@@ -171,7 +171,7 @@ enum DiagnosticCommands {
         let configuration = node.shared.configuration
         let memory = MachineFacts.residentBytes()
         let connections = node.shared.connectionCount
-        let available = configuration.connectionsMax - connections.open - connections.draining
+        let available = configuration.connectionsMax - connections.placesTaken
         let uptime = node.clock.nanoseconds - node.shared.startedAtNanoseconds
         var status: Document = [
             "host": .string(BSONString(configuration.address.client.description)),

@@ -70,6 +70,7 @@ final class ConnectionCount: Sendable {
     /// Closed connections whose requests are not done. If they gave up their places, clients that write and leave could
     /// pile up work without end.
     var draining: Int { unfinished.load(ordering: .relaxed) }
+    var placesTaken: Int { open + draining }
     var everOpened: Int { total.load(ordering: .relaxed) }
 }
 
