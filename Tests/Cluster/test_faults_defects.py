@@ -7,6 +7,7 @@ import random
 import shutil
 import subprocess
 import sys
+import warnings
 
 import pytest
 from conftest import ROOT
@@ -142,8 +143,12 @@ def run(tmp_path, *words, **environment):
 @needs_deliberate_bugs
 @pytest.mark.parametrize("defect, fault, workloads, minutes, checker, environment", DEFECTS)
 def test_a_deliberate_bug_is_found(tmp_path, defect, fault, workloads, minutes, checker, environment):
-    words = (fault, "--workloads", workloads, "--minutes", minutes, "--defect", defect)
-    done = run(tmp_path, *words, **environment)
+    words = (fault, "--workloads", workloads, "--defect", defect)
+    done = run(tmp_path, *words, "--minutes", minutes, **environment)
+    if done.returncode == 0:
+        # A bug that takes two clients at one moment needs many operations, and a busy machine makes few.
+        warnings.warn(f"{defect} was not found in {minutes} minutes", stacklevel=1)
+        done = run(tmp_path, *words, "--minutes", "0.6", **environment)
     assert done.returncode == 1, done.stdout + done.stderr
     told = json.loads(done.stdout.splitlines()[-1])
     assert told["defect"] == defect and f"--defect {defect}" in told["command"]

@@ -22,7 +22,7 @@ from faults import fault, kinds, schedule, workload, workloads  # noqa: E402, F4
 from faults.checkers.ledger import counter_verdict, set_verdicts  # noqa: E402
 from faults.checkers.linearizability import AppendList, Counter, Register, linearizability_verdict  # noqa: E402
 from faults.checkers.whole import progress_verdict  # noqa: E402
-from faults.history import FAILED, OK, UNKNOWN, Operation  # noqa: E402
+from faults.history import FAILED, OK, UNKNOWN, Operation, Recorder, goes_on  # noqa: E402
 from faults.page import Timeline, write_page  # noqa: E402
 from faults.relay import Relay  # noqa: E402
 from faults.report import effects  # noqa: E402
@@ -347,6 +347,19 @@ def was_only_late(report):
         promise == "no request held a node"
         or (promise == "progress after the last fault" and all(map(late.search, lines.splitlines())))
         for promise, lines in broken)
+
+
+def test_only_an_acknowledgement_of_what_began_after_the_last_fault_ends_a_run(tmp_path):
+    with contextlib.closing(Recorder(tmp_path / "set-0.jsonl")) as recorder:
+        assert not goes_on(tmp_path, "set", since=5)
+        recorder.write(did("insert", ["a"], None, 4, 6))
+        recorder.write(did("insert", ["b"], None, 6, 7, UNKNOWN))
+        assert not goes_on(tmp_path, "set", since=5)
+        recorder.write(did("insert", ["c"], None, 7, 8))
+        recorder.write(did("insert", ["d"], None, 8, 9, UNKNOWN))
+        recorder.file.write('["half a li')
+    assert goes_on(tmp_path, "set", since=5)
+    assert not goes_on(tmp_path, "list", since=5)
 
 
 def test_a_run_is_only_late_when_nothing_else_is_wrong():

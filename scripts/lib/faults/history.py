@@ -71,5 +71,18 @@ def load(folder, workload, start):
     return operations
 
 
+def goes_on(folder, workload, since):
+    """Whether an operation that began at or after a moment of `now` was acknowledged. Clients may still be writing."""
+    for path in pathlib.Path(folder).glob(f"{workload}-*.jsonl"):
+        *lines, _unfinished = path.read_bytes().split(b"\n")
+        for line in reversed(lines):
+            operation = Operation(*json.loads(line))
+            if operation.began < since:
+                break
+            if operation.outcome == OK:
+                return True
+    return False
+
+
 def now():
     return time.monotonic()

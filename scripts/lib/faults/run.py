@@ -25,8 +25,9 @@ from faults.wiring import Loopback, Namespaces
 
 TICK_SECONDS = 0.25
 SAMPLE_SECONDS = 0.5
-# Clients go on so long after the last fault.
+# Clients go on so long after the last fault; in a short run for a share of its time, if all have had an answer by then.
 AFTERMATH_SECONDS = 12.0
+AFTERMATH_SHARE = 0.4
 # Whatever a client waits for, its own limits end that sooner.
 STOP_SECONDS = 60.0
 # A run of all faults takes so long for each, unless it is told otherwise.
@@ -235,10 +236,27 @@ class Run:
         self.mended = history.now() - outcome.began
         # The groups of a node that is late with a handshake and a login would seem to have no leader.
         self.sampler.patience = 3.0
-        self.wait_until(outcome.began + self.mended + AFTERMATH_SECONDS * slowness())
+        self.wait_for_progress()
         self.workers.stop()
         self.sampler.stop()
         outcome.histories = {name: history.load(self.histories, name, outcome.began) for name in self.workloads}
+
+    def wait_for_progress(self):
+        """Until every group has a leader and every workload an acknowledgement, or it is too late for that."""
+        mended = self.outcome.began + self.mended
+        deadline = mended + AFTERMATH_SECONDS * slowness()
+        self.wait_until(mended + min(AFTERMATH_SECONDS, AFTERMATH_SHARE * 60 * self.outcome.minutes))
+        waiting = list(self.workloads)
+        while history.now() < deadline:
+            waiting = [name for name in waiting if not history.goes_on(self.histories, name, since=mended)]
+            if not waiting and self.leaderless_until() is not None:
+                return
+            self.wait_until(history.now() + SAMPLE_SECONDS)
+
+    def leaderless_until(self):
+        """The first moment after the last fault at which every group had a leader, if any."""
+        return next((moment for moment, leaders in self.outcome.leaders
+                     if moment >= self.mended and leaders and all(leaders.values())), None)
 
     def wait_until(self, moment):
         while (left := moment - history.now()) > 0:
@@ -270,8 +288,7 @@ class Run:
     def judge(self):
         outcome, cluster = self.outcome, self.cluster
         self.note("the clients have stopped; the checkers look at what they were told and at what is there")
-        leaderless_until = next((moment for moment, leaders in outcome.leaders
-                                 if moment >= self.mended and leaders and all(leaders.values())), None)
+        leaderless_until = self.leaderless_until()
         outcome.verdicts.append(whole.progress_verdict(outcome.histories, leaderless_until, self.mended, slowness()))
         budget = (SEARCH_SECONDS + SEARCH_SECONDS_EACH_MINUTE * outcome.minutes) / len(self.workloads)
         with MongoClient(cluster.uri, serverSelectionTimeoutMS=20000) as client:
