@@ -11,7 +11,10 @@ import Testing
     private func makeGroup() throws -> TestGroup {
         let group = try TestGroup()
         try group.start(isClustered: true)
-        let documents = (0..<100).map { Document([("_id", Value(($0 * 37) % 100)), ("n", Value($0 % 10))]) }
+        let documents = (0..<100).map { (number: Int) -> Document in
+            let id: Int = number * 37 % 100
+            return ["_id": Value(id), "n": Value(number % 10)]
+        }
         try group.run(group.request(.insert, [:], documents))
         return group
     }

@@ -1,6 +1,7 @@
 import CairnFiles
 import CairnSimulator
 import CairnTestSupport
+import Foundation
 import Testing
 
 #if canImport(Glibc)
@@ -121,15 +122,15 @@ private func code(_ body: () throws -> Void) -> FileError.Code? {
                 let contents = try disk.contents(of: path)
                 let block = (written.count + 4095) / 4096 * 4096
                 #expect(contents.count == old.count)
-                #expect(contents.prefix(written.count) == written[...])
-                #expect(contents.dropFirst(block) == old.dropFirst(block))
+                #expect(Data(contents.prefix(written.count)) == Data(written))
+                #expect(Data(contents.dropFirst(block)) == Data(old.dropFirst(block)))
             }
             // Beyond the old end it grows.
             let rest = random.bytes(2_000_000)
             try over.write(rest, at: UInt64(written.count))
             written += rest
             try over.synchronizeData()
-            #expect(try disk.contents(of: path).prefix(written.count) == written[...])
+            #expect(try Data(disk.contents(of: path).prefix(written.count)) == Data(written))
             try over.truncate(to: 100)
             #expect(try disk.contents(of: path) == Array(written.prefix(100)))
             try over.close()

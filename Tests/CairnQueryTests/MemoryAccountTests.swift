@@ -105,7 +105,7 @@ import Testing
 /// Documents that are larger than what can be stored, on their way through a pipeline.
 @Suite("Between stages") struct LargeDocumentTests {
     private static let foreign = (0..<8).map { (number: Int) -> Document in
-        let text = Value(String(repeating: "p", count: 15 << 20))
+        let text = Value(String(repeating: String(repeating: "p", count: 1 << 10), count: 15 << 10))
         return ["_id": Value(number), "k": Value(number / 4), "p": text]
     }
 

@@ -49,7 +49,7 @@ import Testing
     @Test func F02_aShortFrameOvertakesLongOnesWhichArriveWhole() async throws {
         var random = SeededGenerator(seed: 1)
         let noise = random.bytes(100_003)
-        let messages = [200, 170, 11].map { Array(repeatElement(noise, count: $0).joined()) }
+        let messages = [200, 170, 11].map { repeatElement(noise, count: $0).reduce(into: [UInt8]()) { $0 += $1 } }
         var pieces = CallPieces()
         var whole: [UInt64: [UInt8]] = [:]
         var wholeBeforePong: Int?

@@ -10,7 +10,8 @@ from timing import in_time
 @pytest.fixture
 def node(shared_cluster):
     """A driver on one node, whose fail point is off before and after."""
-    client = shared_cluster.node(1, retryWrites=False, retryReads=False, appName="stones")
+    # After an error that says that the node is going down, a driver waits for its next heartbeat.
+    client = shared_cluster.node(1, retryWrites=False, retryReads=False, appName="stones", heartbeatFrequencyMS=500)
     off = {"configureFailPoint": "failCommand", "mode": "off"}
     client.admin.command(off)
     client.quarry.stones.drop()

@@ -54,7 +54,7 @@ class SmallDisks(Cluster):
         (data(self, number) / "ballast").unlink(missing_ok=True)
 
     def space(self, number):
-        return self.node(number).admin.command("cairnStatus")["space"]["state"]
+        return raw_command(self.addresses[number - 1], {"cairnStatus": 1, "$db": "admin"})["space"]["state"]
 
     def wait_for_room(self, collection):
         """Waits until every group takes writes to the collection again.

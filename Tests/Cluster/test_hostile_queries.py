@@ -169,6 +169,11 @@ def run(db, command, codes, seconds=1.5, may_succeed=False):
     return code
 
 
+def run_briefly(db, command, may_succeed=False):
+    """For one more place at which an expression can stand: what it does with more time is the same everywhere."""
+    run(db, command, BOUNDED | {15}, seconds=0.5, may_succeed=may_succeed)
+
+
 def aggregate(pipeline, on="c", **options):
     return {"aggregate": on, "pipeline": pipeline, "cursor": {}, **options}
 
@@ -313,24 +318,25 @@ EXPRESSIONS = {
 def test_E23_an_expression_that_runs_for_long(db, kind):
     expression = EXPRESSIONS[kind]
     run(db, aggregate([{"$project": {"v": expression}}], on="one"), BOUNDED | {15})
-    run(db, find({"$expr": {"$eq": [1, expression]}}, on="one"), BOUNDED | {15})
-    run(db, find({}, on="one", projection={"v": expression}), BOUNDED | {15})
+    run_briefly(db, find({"$expr": {"$eq": [1, expression]}}, on="one"))
+    run_briefly(db, find({}, on="one", projection={"v": expression}))
 
 
 @pytest.mark.parametrize("kind", EXPRESSIONS)
 def test_an_expression_that_runs_for_long_in_a_write(db, kind):
     expression = EXPRESSIONS[kind]
-    run(db, {"update": "one", "updates": [{"q": {"_id": 1}, "u": [{"$set": {"v": expression}}]}]}, BOUNDED | {15})
-    run(db, {"update": "one", "updates": [{"q": {"$expr": {"$eq": [1, expression]}}, "u": {"$set": {"v": 1}}}]}, BOUNDED | {15})
-    run(db, {"findAndModify": "one", "query": {"_id": 1}, "update": [{"$set": {"v": expression}}]}, BOUNDED | {15})
+    run_briefly(db, {"update": "one", "updates": [{"q": {"_id": 1}, "u": [{"$set": {"v": expression}}]}]})
+    run_briefly(db, {"update": "one", "updates": [{"q": {"$expr": {"$eq": [1, expression]}}, "u": {"$set": {"v": 1}}}]})
+    run_briefly(db, {"findAndModify": "one", "query": {"_id": 1}, "update": [{"$set": {"v": expression}}]})
 
 
 @pytest.mark.parametrize("kind", EXPRESSIONS)
 def test_an_expression_that_runs_for_long_where_groups_meet(db, kind):
     expression = EXPRESSIONS[kind]
     merged = [{"$group": {"_id": None, "x": {"$sum": "$x"}}}, {"$project": {"v": expression}}]
-    run(db, aggregate(merged), BOUNDED | {15}, may_succeed=kind == "substrings")
-    run(db, aggregate([{"$documents": [{"x": 1}]}, {"$project": {"v": expression}}], on=1), BOUNDED | {15}, may_succeed=kind == "substrings")
+    run_briefly(db, aggregate(merged), may_succeed=kind == "substrings")
+    given = [{"$documents": [{"x": 1}]}, {"$project": {"v": expression}}]
+    run_briefly(db, aggregate(given, on=1), may_succeed=kind == "substrings")
 
 
 def test_a_let_that_runs_for_long(db):

@@ -53,6 +53,8 @@ USUAL_WAIT_FACTOR = 5
 CALLS_LEAST = 300
 # A bare sync that takes so long is a stall of the machine, which is taken off the longest wait.
 STALL = 0.1
+# Between the bystander's calls. With the short one, the bystander alone keeps a processor busy.
+PAUSE = 0.002 if FULL or STRICT else 0.02
 SETTLED_SECONDS = 7
 MIB = 1 << 20
 # What a node may have of memory beyond what it had before.
@@ -85,7 +87,7 @@ def stand_by(uri, databases):
     watcher.start()
     print("ready", flush=True)
     for collection in itertools.cycle(collections):
-        if select.select([sys.stdin], [], [], 0.002)[0]:
+        if select.select([sys.stdin], [], [], PAUSE)[0]:
             break
         for name, call, argument in (("insert", collection.insert_one, {}), ("read", collection.find_one, {"_id": "stone"})):
             began = time.perf_counter()
