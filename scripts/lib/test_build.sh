@@ -1,0 +1,30 @@
+# Sourced by scripts/test: the one build that serves all its parts.
+
+# precompile_headers FILE: the C++ library's headers, parsed once for the more than 500 files of BoringSSL that SwiftNIO
+# and Swift Crypto bring. Fails where it cannot be sure of the compiler, and the build does without.
+precompile_headers() {
+    [ -z "${CC:-}${CXX:-}" ] || return 1
+    local resources
+    resources=$(swiftc -print-target-info | sed -n 's/.*"runtimeResourcePath": "\(.*\)".*/\1/p')
+    # With the flags of the package manager: clang refuses what was made with others.
+    local clang=("$resources/../../bin/clang" -std=c++17 -O2 -fblocks -fPIC)
+    # It also refuses what was made of other headers, or by another version of itself.
+    ! "${clang[@]}" -include-pch "$1" -fsyntax-only -x c++ /dev/null 2>/dev/null || return 0
+    mkdir -p "$(dirname "$1")"
+    printf '#include <%s>\n' algorithm array atomic iterator memory optional string_view utility >"$1.hh"
+    "${clang[@]}" -fpch-instantiate-templates "$1.hh" -o "$1"
+}
+
+# build_tests SCRATCH CONFIGURATION
+build_tests() {
+    local flags=() headers
+    if [ "$2" = release ]; then
+        # It takes long to make, and an assertion names its file and line without it.
+        flags+=(-debug-info-format none)
+        # Or a second compiler expands the macros of each module of tests again.
+        flags+=(-Xswiftc -no-emit-module-separately-wmo)
+        headers=$(realpath -m "$1/headers.pch")
+        ! precompile_headers "$headers" || flags+=(-Xcxx -include-pch -Xcxx "$headers")
+    fi
+    swift build -c "$2" --scratch-path "$1" --build-tests ${flags[@]+"${flags[@]}"}
+}
