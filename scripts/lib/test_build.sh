@@ -9,7 +9,7 @@ precompile_headers() {
     # With the flags of the package manager: clang refuses what was made with others.
     local clang=("$resources/../../bin/clang" -std=c++17 -O2 -fblocks -fPIC)
     # It also refuses what was made of other headers, or by another version of itself.
-    ! "${clang[@]}" -include-pch "$1" -fsyntax-only -x c++ /dev/null 2>/dev/null || return 0
+    ! "${clang[@]}" -verify-pch -x c++ "$1" 2>/dev/null || return 0
     mkdir -p "$(dirname "$1")"
     printf '#include <%s>\n' algorithm array atomic iterator memory optional string_view utility >"$1.hh"
     "${clang[@]}" -fpch-instantiate-templates "$1.hh" -o "$1"
