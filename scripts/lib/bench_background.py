@@ -2,6 +2,7 @@
 
 import argparse
 import datetime
+import json
 import os
 import pathlib
 import shutil
@@ -19,9 +20,11 @@ from report import geomean, machine, print_json, print_table
 
 DOCUMENTS = {"quick": 400_000, "usual": 4_000_000}
 CLIENTS = 16
-WORKLOADS = ("read", "update")
-TURN_SECONDS = 2
-QUIET_TURNS = 3
+# Of the collection that is worked on, which nobody writes to. The other two share a small collection.
+READ_THERE = "read there"
+WORKLOADS = ("read", "update", READ_THERE)
+TURN_SECONDS = 1
+QUIET_TURNS = 4
 # What clients keep of their throughput, and how many times as long the slowest hundredth may take.
 SHARE_MIN = 0.8
 TIMES_MAX = 3
@@ -65,54 +68,69 @@ class Newcomer:
             self.process.wait()
 
 
-def measure(cluster, workload):
-    done = cluster.measure(workload, CLIENTS, TURN_SECONDS, keep=True)
+def measure(size, workload):
+    cluster = size.cluster
+    if workload == READ_THERE:
+        find = {"find": "events", "filter": {"_id": {"$random": size.count}}, "limit": 1, "singleBatch": True}
+        words = [*cluster.load("command", CLIENTS, TURN_SECONDS), "--database", "growth", "--command", json.dumps(find)]
+        done = cluster.outcome(subprocess.check_output(words, text=True))
+    else:
+        done = cluster.measure(workload, CLIENTS, TURN_SECONDS, keep=True)
     return done.rate, done.p99
 
 
-def turns(cluster, goes_on):
-    """Asks in turn for one thing and the other, until each was asked for and nothing goes on any more."""
+def medians(turns):
+    return tuple(map(statistics.median, zip(*turns)))
+
+
+def quiet_turns(size):
+    rounds = [[measure(size, workload) for workload in WORKLOADS] for _ in range(QUIET_TURNS)]
+    return dict(zip(WORKLOADS, map(medians, zip(*rounds))))
+
+
+def busy_turns(size, work):
+    """Workload -> its figures, and how many turns ended before the work. Only those count, where there are any."""
     found = {workload: [] for workload in WORKLOADS}
-    while goes_on(found):
+    while work.is_alive() or not found[WORKLOADS[0]]:
         for workload in WORKLOADS:
-            found[workload].append(measure(cluster, workload))
-    return {workload: tuple(map(statistics.median, zip(*measured))) for workload, measured in found.items()}
+            found[workload].append((measure(size, workload), work.is_alive()))
+    busy = {}
+    for workload, turns in found.items():
+        whole = [figures for figures, is_whole in turns if is_whole]
+        busy[workload] = medians(whole or [turns[0][0]]), len(whole)
+    return busy
 
 
-def beside(cluster, name, do):
-    """What clients got without some work and during it.
-
-    Without it means before and after: the clients' own updates leave versions behind that slow their reads down.
-    """
-    def quiet_turns():
-        return turns(cluster, lambda found: len(found[WORKLOADS[0]]) < QUIET_TURNS)
-
-    cluster.flush()
-    before = quiet_turns()
+def beside(size, name, do):
+    """What clients got before some work, after it and during it."""
+    size.cluster.flush()
+    before = quiet_turns(size)
     work = Work(do)
     work.start()
-    busy = turns(cluster, lambda found: work.is_alive() or not found[WORKLOADS[0]])
+    busy = busy_turns(size, work)
     work.join()
     if work.problem:
         raise work.problem
     # What the work has left to flushes and compactions is not to count as quiet.
-    settled_bytes_written(cluster.pids[:2])  # the third node is replaced
-    after = quiet_turns()
-    quiet = {workload: tuple(map(statistics.mean, zip(before[workload], after[workload]))) for workload in WORKLOADS}
+    settled_bytes_written(size.cluster.pids[:2])  # the third node is replaced
+    after = quiet_turns(size)
     print(f"{name}: done", file=sys.stderr)
-    return [(name, workload, quiet[workload], busy[workload]) for workload in WORKLOADS]
+    return [(name, workload, before[workload], after[workload], *busy[workload]) for workload in WORKLOADS]
 
 
 def report(found):
     """Prints the table, and returns the rows of the last line."""
-    table = [("work", f"{CLIENTS} clients", "op/s quiet", "meanwhile", "share",
-              "p99 quiet", "meanwhile", "times", "")]
+    table = [("work", f"{CLIENTS} clients", "op/s before", "after", "meanwhile", "share",
+              "p99 quiet", "meanwhile", "times", "turns", "")]
     rows = []
-    for name, workload, (rate, p99), (busy_rate, busy_p99) in found:
+    for name, workload, before, after, (busy_rate, busy_p99), turns in found:
+        # Quiet means before and after: the clients' own updates leave versions behind that slow their reads down.
+        rate, p99 = map(statistics.mean, zip(before, after))
         share, times = busy_rate / rate, busy_p99 / p99
         verdict = "" if share >= SHARE_MIN and times <= TIMES_MAX else "outside the bounds"
-        table.append((name, workload, f"{rate:,.0f}", f"{busy_rate:,.0f}", f"{share:.2f}", f"{p99:.1f} ms",
-                      f"{busy_p99:.1f} ms", f"{times:.1f}", verdict))
+        table.append((name, workload, f"{before[0]:,.0f}", f"{after[0]:,.0f}", f"{busy_rate:,.0f}", f"{share:.2f}",
+                      f"{p99:.1f} ms", f"{busy_p99:.1f} ms", f"{times:.1f}", str(turns),
+                      verdict if turns else "over too soon to tell"))
         rows.append({"row": f"{name}: {workload}, throughput", "unit": "op/s", "ours": round(busy_rate, 1),
                      "peer": round(rate, 1), "ratio": round(share / SHARE_MIN, 3)})
         rows.append({"row": f"{name}: {workload}, p99", "unit": "ms", "ours": round(busy_p99, 2),
@@ -126,7 +144,7 @@ def main():
     parser = argparse.ArgumentParser(prog="scripts/bench background")
     parser.add_argument("root", type=pathlib.Path, help=argparse.SUPPRESS)
     parser.add_argument("--quick", action="store_const", dest="mode", const="quick", default="usual",
-                        help="400,000 documents instead of 4 million, less than five minutes in all")
+                        help="400,000 documents instead of 4 million")
     given = parser.parse_args()
     # SIGTERM ends the nodes like an error does.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
@@ -151,11 +169,11 @@ def main():
 
         with size.connect() as client:
             events = client.growth.events
-            found += beside(cluster, "an index is built", lambda: events.create_index([("tenant", 1), ("at", -1)]))
-            found += beside(cluster, "tables are merged", merge)
-            found += beside(cluster, "the collection is spread", lambda: client.admin.command(
+            found += beside(size, "an index is built", lambda: events.create_index([("tenant", 1), ("at", -1)]))
+            found += beside(size, "tables are merged", merge)
+            found += beside(size, "the collection is spread", lambda: client.admin.command(
                 "shardCollection", "growth.events", key={"_id": "hashed"}))
-            found += beside(cluster, "a node is filled", newcomer.fill)
+            found += beside(size, "a node is filled", newcomer.fill)
             if events.count_documents({}) != count:
                 raise RuntimeError("documents are missing")
     finally:
