@@ -19,9 +19,9 @@ precompile_headers() {
 build_tests() {
     local flags=() headers
     if [ "$2" = release ]; then
-        # It takes long to make, and an assertion names its file and line without it.
+        # Debug information takes long to make, and an assertion names its file and line without it.
         flags+=(-debug-info-format none)
-        # Or a second compiler expands the macros of each module of tests again.
+        # Without this, a second compiler expands the macros of each module of tests again.
         flags+=(-Xswiftc -no-emit-module-separately-wmo)
         headers=$(realpath -m "$1/headers.pch")
         ! precompile_headers "$headers" || flags+=(-Xcxx -include-pch -Xcxx "$headers")
