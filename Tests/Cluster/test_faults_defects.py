@@ -4,6 +4,7 @@ not synced."""
 import json
 import os
 import random
+import re
 import shutil
 import subprocess
 import sys
@@ -145,7 +146,8 @@ def run(tmp_path, *words, **environment):
 def test_a_deliberate_bug_is_found(tmp_path, defect, fault, workloads, minutes, checker, environment):
     words = (fault, "--workloads", workloads, "--defect", defect)
     done = run(tmp_path, *words, "--minutes", minutes, **environment)
-    if done.returncode == 0:
+    # Another promise, such as a bound of time, may be broken in a run that has missed the bug.
+    if done.returncode == 0 or re.search(rf"^kept +{re.escape(checker)}:", done.stdout, re.MULTILINE):
         # A bug that takes two clients at one moment needs many operations, and a busy machine makes few.
         warnings.warn(f"{defect} was not found in {minutes} minutes", stacklevel=1)
         done = run(tmp_path, *words, "--minutes", "0.6", **environment)
