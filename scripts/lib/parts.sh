@@ -1,5 +1,6 @@
 # Sourced by scripts/test: runs its parts one after the other or side by side, and keeps what each took.
 
+set -o pipefail
 part_logs=$(mktemp -d)
 parts_beside=()
 
@@ -16,7 +17,7 @@ part() {
     local name=$1 began=$SECONDS verdict=passed
     shift
     echo "== $name"
-    "$@" || verdict=FAILED
+    "$@" 2>&1 | tee "$part_logs/$name.output" || verdict=FAILED
     printf '%-10s %6d s %6d s  %s\n' "$name" "$began" $((SECONDS - began)) $verdict >>"$part_logs/table"
 }
 
@@ -40,9 +41,20 @@ gather() {
 # has_failed [NAME]: whether that part has failed, or any.
 has_failed() { grep -q "^${1:-}.*FAILED$" "$part_logs/table"; }
 
+# Says again what failed. Thousands of lines of other parts may have followed it, and CI keeps only the last ones.
+repeat_failures() {
+    # The lines of pytest, of Swift Testing, and of the compiler or a trap.
+    local name telling='^(FAILED|ERROR) |^E  |^[^ ]+\.py:[0-9]+: [A-Za-z]*(Error|Failure)|✘|error: '
+    for name in $(awk '/FAILED$/ { print $1 }' "$part_logs/table"); do
+        printf '\n== what failed in %s\n' "$name"
+        { grep -aE "$telling" "$part_logs/$name.output" || tail "$part_logs/$name.output"; } | tail -n 40 | cut -c -240
+    done
+}
+
 # Prints the table of parts and ends the script.
 finish() {
     gather
+    repeat_failures
     printf '\n%-10s %8s %8s\n' part began took
     sort -s -n -k2,2 "$part_logs/table"
     printf '%-10s %6d s %6d s\n' all 0 $SECONDS
