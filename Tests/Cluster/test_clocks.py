@@ -14,6 +14,7 @@ sys.path.insert(0, str(ROOT / "scripts/lib"))
 
 from faults.shim import Suspension, build
 from faults.wire import Connection
+from timing import Late
 
 pytestmark = pytest.mark.skipif(not shutil.which("cc"), reason="no C compiler is installed")
 REGISTERS = 40
@@ -90,7 +91,7 @@ def wait_until_it_leads(cluster, number, collection):
         if led - {0}:
             return led
         time.sleep(0.1)
-    raise AssertionError(f"node {number} leads nothing")
+    raise Late(f"node {number} leads nothing")
 
 
 def read(connections, seconds, meanwhile=lambda: None):

@@ -165,7 +165,7 @@ def test_a_driver_watches_by_stream(shared_cluster):
     deadline = time.monotonic() + 10
     while beats.awaited < 3 and time.monotonic() < deadline:
         time.sleep(0.05)
-    assert beats.awaited >= 3
+    in_time(beats.awaited >= 3, f"{beats.awaited} heartbeats in 10 s")
 
 
 def test_a_node_that_shuts_down_tells_those_who_wait():

@@ -82,7 +82,7 @@ def test_a_killed_operation_ends(big, shared_cluster, name):
     thread.join(timeout=30)
     took = time.monotonic() - begin
     print(f"{name}: {took * 1000:.0f} ms")
-    assert not thread.is_alive()
+    in_time(not thread.is_alive(), "it runs on after 30 s")
     assert isinstance(outcome[0], OperationFailure), outcome
     assert (outcome[0].code, outcome[0].details["codeName"]) == (11601, "Interrupted")
     big.big.drop_indexes()

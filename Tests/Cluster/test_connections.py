@@ -322,7 +322,9 @@ def test_a_question_that_waits_for_room_keeps_its_time_limit(address, large):
             time.sleep(0.01)
         with Connection(address) as late:
             began = time.monotonic()
-            assert late.ask({"find": "large", "maxTimeMS": 50})["code"] == 50  # MaxTimeMSExpired
+            reply = late.ask({"find": "large", "maxTimeMS": 50})
+            in_time(not reply["ok"], "the node had let the slow clients go by then")
+            assert reply["code"] == 50  # MaxTimeMSExpired
             in_time(time.monotonic() < began + 1, "a limit of 50 ms took more than a second")
     finally:
         for connection in slow:

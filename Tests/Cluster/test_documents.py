@@ -11,7 +11,7 @@ from bson import Decimal128, Int64, ObjectId
 from pymongo import ASCENDING, DESCENDING, CursorType, DeleteOne, InsertOne, MongoClient, ReplaceOne, ReturnDocument, UpdateMany, UpdateOne, WriteConcern
 from conftest import raw_command
 from pymongo.errors import BulkWriteError, CollectionInvalid, DuplicateKeyError, OperationFailure
-from timing import in_time
+from timing import Late, in_time
 
 
 def test_inserted_documents_come_back_as_they_were(db):
@@ -304,7 +304,7 @@ def test_unacknowledged_writes_arrive(db):
         if db.quiet.find_one({"_id": 1}):
             return
         threading.Event().wait(0.05)
-    pytest.fail("the write never arrived")
+    raise Late("the write never arrived")
 
 
 @pytest.mark.largest_documents

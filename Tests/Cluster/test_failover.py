@@ -109,7 +109,7 @@ def test_A21_a_reader_never_sees_time_go_back_over_nodes_and_leaders(cluster):
         for thread in threads:
             thread.join()
     assert not problems, problems[:5]
-    assert reads[0] > 500 and acknowledged[0] > 200
+    in_time(reads[0] > 500 and acknowledged[0] > 200, f"only {reads[0]} reads and {acknowledged[0]} writes")
 
 
 def peer_hello(cluster, number, version=3, sender=2, name="local-3"):

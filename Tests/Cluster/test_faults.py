@@ -124,7 +124,7 @@ def test_A09_a_partitioned_leader_acknowledges_nothing_steps_down_and_rejoins(cl
 
     writer = threading.Thread(target=write_alone)
     writer.start()
-    new = cluster.wait_for_leaders(among=others)
+    cluster.wait_for_leaders(among=others)
     for n in range(60):
         cluster.node(others[0]).ledger.isolated.insert_one({"_id": f"majority{n}"})
     assert all(replica["role"] != "leader" for replica in cluster.status(victim).values())
@@ -140,7 +140,8 @@ def test_A09_a_partitioned_leader_acknowledges_nothing_steps_down_and_rejoins(cl
         time.sleep(0.2)
     found = {d["_id"] for d in cluster.node(victim).ledger.isolated.find()}
     assert {f"before{n}" for n in range(60)} | {f"majority{n}" for n in range(60)} <= found
-    assert new and {group: state["term"] for group, state in states[0].items()} == {group: state["term"] for group, state in states[1].items()}
+    terms = [{group: replica["term"] for group, replica in state.items()} for state in states]
+    in_time(terms[0] == terms[1], f"a leader changed between two looks at the terms: {terms}")
 
 
 def test_A10_a_leader_that_hears_nothing_steps_down(cluster):

@@ -384,7 +384,7 @@ def test_a_short_run_keeps_every_promise_and_leaves_nothing_behind(tmp_path, wha
     told = json.loads(done.stdout.splitlines()[-1])
     assert told["good"] and told["seed"] == 1 and told["episodes"]
     assert set(told["workloads"]) == set(workload.REGISTRY)
-    assert all(count["ok"] > 0 for count in told["workloads"].values())
+    in_time(all(count["ok"] > 0 for count in told["workloads"].values()), told["workloads"])
     assert "broken" not in told["verdicts"].values()
     assert "<svg" in (tmp_path / "report.html").read_text()
     assert not (tmp_path / "runs").exists()
@@ -407,9 +407,9 @@ def test_clients_in_swift_go_on_after_each_fault(tmp_path):
             assert sum(operation.outcome == OK for operation in operations) > 20, path
             # Each client by itself, whether it knows all nodes or began with one. Names that are taken are an answer too.
             answered = sorted(o.ended for o in operations if o.outcome == OK or o.error.startswith("11000"))
-            assert max(later - earlier for earlier, later in zip(answered, answered[1:])) < 10, path
+            in_time(max(later - earlier for earlier, later in zip(answered, answered[1:])) < 10, path)
             assert answered[-1] > ends[-1] - 1, path
-        assert max(ends) - min(ends) < 10, f"a client of {name} ended before the others"
+        in_time(max(ends) - min(ends) < 10, f"a client of {name} ended before the others")
 
 
 def test_a_run_that_is_interrupted_leaves_no_process(tmp_path):

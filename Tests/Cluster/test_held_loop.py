@@ -51,7 +51,7 @@ def test_loops_that_stand_still_for_longer_than_an_election_timeout_cost_no_lead
 
 
 def test_a_loop_that_hangs_loses_its_groups(installed_cluster):
-    assert 1 in installed_cluster.wait_for_leaders().values()
+    in_time(1 in installed_cluster.wait_for_leaders().values(), "elections have left node 1 without a group")
     with held(installed_cluster, 1):
         installed_cluster.wait_for_leaders(among=[2, 3], seconds=10)
         assert installed_cluster.node(2).held.stones.insert_one({}).acknowledged

@@ -68,7 +68,8 @@ def test_a_rolling_upgrade_loses_no_write_and_rises_with_the_last_node(old_clust
             cluster.wait_for_leaders()
             before = len(written)
             time.sleep(2.5)
-            assert len(written) > before
+            assert errors == []
+            in_time(len(written) > before, "no write for 2.5 s")
             assert last_line_of_status(cluster) == f"cluster level 1; level 2 is not known to node {waited_for}"
         restart(cluster, 3, at_level=2)
         cluster.wait_for_leaders()

@@ -131,7 +131,7 @@ class Beside:
 
     def pick_distant(self):
         """A node that does not lead the group of `db`, as a URI, and a database whose group it leads."""
-        leaders = self.cluster.leaders()
+        leaders = self.cluster.wait_for_leaders()
 
         def leader(name):
             self.client[name].stones.insert_one({})
@@ -906,7 +906,7 @@ def test_F04_changes_of_a_long_unique_array_happen_once_though_leaders_are_kille
             done.append(values[0])
 
     for delay in (0.1, 0.5):
-        victim = beside.cluster.leaders()[home]
+        victim = beside.cluster.wait_for_leaders()[home]
         is_over.clear()
         with ThreadPoolExecutor(1) as pool:
             changes = pool.submit(change)
@@ -926,7 +926,7 @@ def test_F08_a_herd_is_answered_though_its_leader_is_killed_and_half_of_it_leave
     fill(db.documents, 1_500, text="x" * 50)
     db.documents.insert_one({"_id": "last", "text": "y"})
     home = int(beside.client.config.databases.find_one({"_id": "much"})["primary"][1:])
-    victim = beside.cluster.leaders()[home]
+    victim = beside.cluster.wait_for_leaders()[home]
     beside.is_settled = False
     with herd_of(600, beside.cluster) as herd:
         for connection in herd:
@@ -948,7 +948,7 @@ def test_F02_large_documents_whose_leader_is_killed_arrive_whole(beside, db):
     documents = [{"_id": n, "text": random.Random(n).randbytes(5 * MIB)} for n in range(9)]
     db.create_collection("large")
     home = int(beside.client.config.databases.find_one({"_id": "much"})["primary"][1:])
-    victim = beside.cluster.leaders()[home]
+    victim = beside.cluster.wait_for_leaders()[home]
     beside.is_settled = False
     with ThreadPoolExecutor(1) as pool:
         done = pool.submit(db.large.insert_many, documents)
@@ -967,7 +967,7 @@ def test_F01_a_bulk_write_whose_leader_is_killed_happens_once(beside, db):
     """The last one here: leaders change."""
     fill(db.documents, STATEMENTS)
     home = int(beside.client.config.databases.find_one({"_id": "much"})["primary"][1:])
-    victim = beside.cluster.leaders()[home]
+    victim = beside.cluster.wait_for_leaders()[home]
     beside.is_settled = False
     with ThreadPoolExecutor(1) as pool:
         done = pool.submit(db.documents.bulk_write, [UpdateOne({"_id": n}, {"$inc": {"v": 1}}) for n in range(STATEMENTS)])

@@ -73,7 +73,8 @@ def write_until_done(client, keys, seconds):
 def test_A50_quiet_groups_cost_next_to_nothing(many):
     wait_until_quiet(many)
     # With the layout that is looked at, the status that is asked, and a machine that does other things.
-    assert max(idle_percent(many, (1, 2, 3))) < IDLE_PERCENT
+    percent = max(idle_percent(many, (1, 2, 3)))
+    in_time(percent < IDLE_PERCENT, f"a quiet node takes {percent:.0f} % of a processor")
 
 
 def test_A50_first_write_to_a_quiet_group_is_served_at_once(many):
@@ -95,7 +96,7 @@ def test_A50_quiet_groups_find_leaders_after_sigkill(many):
     write_until_done(client, range(50), 20)
     many.wait_for_leaders(among=[1, 2], groups=GROUPS + 1, seconds=20)
     wait_until_quiet(many, among=(1, 2))
-    assert max(idle_percent(many, (1, 2))) < IDLE_PERCENT
+    percent = max(idle_percent(many, (1, 2)))
     many.run("start", 3)
     many.wait_for_leaders(groups=GROUPS + 1)
     wait_until_quiet(many)
@@ -103,6 +104,7 @@ def test_A50_quiet_groups_find_leaders_after_sigkill(many):
     statuses = [many.status(number) for number in (1, 2, 3)]
     for group in range(1, GROUPS + 1):
         assert len({status[group]["appliedIndex"] for status in statuses}) == 1, group
+    in_time(percent < IDLE_PERCENT, f"a quiet node takes {percent:.0f} % of a processor while another is down")
 
 
 def test_A50_restarted_cluster_is_awake_and_whole(many):

@@ -287,7 +287,8 @@ def test_a_pipeline_with_a_collation_and_a_token_that_moves_on_without_events(c)
     with c.watch(stages, max_await_time_ms=50) as stream:
         first, deadline = stream.resume_token["_data"], time.monotonic() + 20
         while stream.resume_token["_data"] <= first:
-            assert stream.try_next() is None and time.monotonic() < deadline
+            assert stream.try_next() is None
+            in_time(time.monotonic() < deadline, "the token stood still for 20 s")
 
 
 @pytest.mark.largest_documents

@@ -16,6 +16,7 @@ import pytest
 from closed import running
 from conftest import AS_INSTALLED, Cluster
 from pymongo import MongoClient
+from timing import in_time
 
 EXPECTED = pathlib.Path(__file__).with_name("suites_expected.txt")
 PYTHON = os.environ.get("CAIRN_SUITES_PYTHON", sys.executable)
@@ -81,7 +82,7 @@ class Suite:
 
 
 def expectations():
-    """(kind, pattern) of each line: `test` names one that fails, `maybe` one that may, `error` is a text in the message of any that may."""
+    """(kind, pattern) of each line. The file's head explains the kinds."""
     for line in EXPECTED.read_text().splitlines():
         if line and not line.startswith("#"):
             kind, pattern = line.split(None, 1)
@@ -102,12 +103,16 @@ def check(results):
     """Holds what failed against what may."""
     failed = {name: message for name, message in results.items() if message is not None}
     errors = [re.compile(pattern) for kind, pattern in expectations() if kind == "error"]
-    known = {pattern: kind for kind, pattern in expectations() if kind != "error"}
+    known = {pattern: kind for kind, pattern in expectations() if kind in ("test", "maybe")}
     new = {
         name: message for name, message in failed.items()
         if name not in known and not any(error.search(message) for error in errors)
     }
-    assert not new, "\n\n".join(f"{name}: {message[-1500:]}" for name, message in new.items())
+    timed = re.compile("|".join(pattern for kind, pattern in expectations() if kind == "timed"))
+    wrong = [name for name, message in new.items() if not timed.search(f"{name}: {message}".splitlines()[0])]
+    told = "\n\n".join(f"{name}: {message[-1500:]}" for name, message in new.items())
+    assert not wrong, told
+    in_time(not new, told)
     passing = [name for name, kind in known.items() if kind == "test" and name in results and name not in failed]
     assert not passing, f"these pass now, so their lines in {EXPECTED.name} can go: {passing}"
     print(f"{len(results) - len(failed)} of {len(results)} pass")

@@ -240,14 +240,14 @@ def test_a_planned_move_of_a_leader_waits_for_it(cluster, db, begin):
     session = begin()
     add(db.c, 1, session)
     (group,) = session._transaction.recovery_token["groups"]
-    leader = cluster.leaders()[group]
+    leader = cluster.wait_for_leaders()[group]
     move = [cluster.environment["CAIRN_BINARY"], "leader", "move", str(group)]
     with subprocess.Popen([*move, str(leader % 3 + 1), cluster.addresses[0]]) as moving:
         time.sleep(1)
         session.commit_transaction()
     assert (
         moving.returncode == 0
-        and cluster.leaders()[group] != leader
+        and cluster.wait_for_leaders()[group] != leader
         and total(db.c) == 1
     )
     subprocess.run([*move, str(leader), cluster.addresses[0]], check=True)
@@ -583,7 +583,7 @@ def test_C14_C15_a_killed_node_takes_only_open_transactions_with_it(cluster, db)
         cluster.run(
             "kill",
             next(
-                node for group, node in cluster.leaders().items() if group and node != 2
+                node for group, node in cluster.wait_for_leaders().items() if group and node != 2
             ),
         )
         assert failure(session.commit_transaction) == (251, True)

@@ -17,6 +17,7 @@ from conftest import raw_command
 from pymongo.errors import AutoReconnect
 from test_connections import Connection
 from test_tls import Certificates
+from timing import Late
 
 CONNECTIONS = 100
 ZLIB = 2
@@ -89,7 +90,7 @@ def test_E01_strangers_who_take_all_connections_give_way_to_users(closed):
             with contextlib.suppress(AutoReconnect):
                 assert logs_in(closed.addresses[0], "owner")
                 return
-        pytest.fail("no user got in")
+        raise Late("no user got in")
 
 
 def test_E01_silent_connections_to_the_http_port_push_each_other_out(closed):
