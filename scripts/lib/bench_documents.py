@@ -24,6 +24,7 @@ from pymongo import MongoClient, WriteConcern
 from demo import documents_of
 from peers import Cairn, PostgreSQL, settled_bytes_written
 from report import geomean, machine, print_json, print_table
+from turns import run_in_turns
 from verdict import print_verdicts
 
 BATCH = 1000
@@ -163,15 +164,20 @@ class CairnSide:
         return took
 
     def ask(self, _, question, seconds):
+        return self.rate(question, subprocess.check_output(self.asking(question, seconds), text=True))
+
+    def asking(self, question, seconds):
         connections = min(question.clients, SHARED_CONNECTIONS)
-        done = subprocess.run(
-            [self.binary, "bench", "command", "--address", f"127.0.0.1:{self.port}", "--database", self.database, "--command",
-             json.dumps(question.command), "--connections", str(connections), "--per-connection",
-             str(question.clients // connections), "--seconds", str(seconds), "--json"],
-            check=True, text=True, stdout=subprocess.PIPE)
-        row = json.loads(done.stdout.splitlines()[-1])["rows"][0]
+        return [
+            self.binary, "bench", "command", "--address", f"127.0.0.1:{self.port}", "--database", self.database,
+            "--command", json.dumps(question.command), "--connections", str(connections), "--per-connection",
+            str(question.clients // connections), "--seconds", str(seconds), "--json"]
+
+    @staticmethod
+    def rate(question, printed):
+        row = json.loads(printed.splitlines()[-1])["rows"][0]
         if row["errors"]:
-            raise RuntimeError(f"{question.name}: {row['errors']} errors from Cairn:\n{done.stdout}")
+            raise RuntimeError(f"{question.name}: {row['errors']} errors from Cairn:\n{printed}")
         return row["ours"]
 
     def scan(self, small):
@@ -280,6 +286,14 @@ def main():
         # A machine's speed changes from one second to the next, so that they are asked in turn, for a moment each.
         rates = {system: [] for system in systems}
         for turn in range(turns):
+            # The single clients' queries outlast a short turn, and the nodes would work on in the other build's.
+            if given.before and question.clients > 1:
+                for pair in peers.items():
+                    sides = pair[::-1] if turn % 2 else pair
+                    loads = [side.asking(question, TURN_SECONDS * len(sides)) for side in sides]
+                    for side, printed in zip(sides, run_in_turns(loads), strict=True):
+                        rates[side].append(side.rate(question, printed) * len(sides))
+                continue
             for place in range(len(systems)):
                 system = systems[(place + turn) % len(systems)]
                 rates[system].append(system.ask(number, question, TURN_SECONDS))
