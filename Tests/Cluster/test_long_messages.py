@@ -121,6 +121,15 @@ def test_F07_idle_cursors_do_not_keep_their_long_queries(node, connect):
         assert sorted(document["_id"] for document in found) == list(range(count))
 
 
+def test_F04_one_long_id_in_a_list_makes_the_others_no_larger(node, connect):
+    connection = connect()
+    connection.ask({"insert": "named", "documents": [{"_id": "b7"}]})
+    ids = ["a" * 4_000, *(f"b{number}" for number in range(200_000))]
+    with memory_grows_by_less_than(20 * LONG, node):
+        reply = connection.ask({"find": "named", "filter": {"_id": {"$in": ids}}})
+    assert reply["cursor"]["firstBatch"] == [{"_id": "b7"}]
+
+
 def lingering(connection, milliseconds):
     """A long message that waits in the node, as a write does whose group is busy."""
     version = connection.ask({"hello": 1})["topologyVersion"]

@@ -75,7 +75,10 @@ struct Planner {
         for id in ids {
             let slot = collection.makeRecordKey(id: id, in: &scratch)
             // Of many, most are other groups'.
-            if ids.count <= Self.fewIDs || collection.owned.contains(slot) { keys.append(Array(scratch)) }
+            guard ids.count <= Self.fewIDs || collection.owned.contains(slot) else { continue }
+            // `Array(scratch)` would share the buffer, and every later key would get one at least as large: a long id
+            // makes it grow, and so does each rounding of the allocator.
+            keys.append(scratch.map { $0 })
         }
         guard keys.count > 1 else { return keys.isEmpty ? .nothing : .records(keys) }
         keys.sort { ByteOrder.compare($0, $1[...]) < 0 }
