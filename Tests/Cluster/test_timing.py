@@ -61,6 +61,7 @@ def test_a_limit_that_ran_out_is_late_and_no_other_error():
     assert is_late(errors.OperationFailure("no leader", 6))
     assert not is_late(ConnectionResetError())
     assert not is_late(errors.AutoReconnect())
+    assert not is_late(errors.ServerSelectionTimeoutError("[Errno 111] Connection refused"))
     assert not is_late(errors.DuplicateKeyError("twice", 11000))
 
 

@@ -27,6 +27,9 @@ def in_time(is_in_time, what):
 
 
 def is_late(error):
+    # A driver waits for a node that has crashed as it does for a slow one.
+    if isinstance(error, PyMongoError) and "Connection refused" in str(error):
+        return False
     if isinstance(error, PyMongoError):
         return error.timeout or getattr(error, "code", None) == HOST_UNREACHABLE
     return isinstance(error, (Late, TimeoutError, subprocess.TimeoutExpired))
