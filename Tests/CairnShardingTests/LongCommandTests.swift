@@ -75,6 +75,23 @@ import Testing
         }
     }
 
+    @Test func F08_aTailableCursorHasTheTimeOfItsCommand() async throws {
+        let cluster = try TestCluster(groups: 1)
+        try await cluster.ok(["create": "c", "capped": true, "size": 4_096])
+        #expect(try await cluster.insert("c", [["_id": 1]])["n"] == 1)
+        let find: Document = ["find": "c", "tailable": true, "awaitData": true]
+        let id = try #require(try await cluster.ok(find)["cursor"]?.asDocument?["id"])
+        #expect(try await cluster.insert("c", [["_id": 2]])["n"] == 1)
+        let began = cluster.clock.nanoseconds
+        cluster.isCrowded = { _, group in group != .meta && cluster.clock.nanoseconds - began < 60_000_000_000 }
+        #expect(try await cluster.run(find.appending("maxTimeMS", 500))["ok"] == 0.0)
+        #expect(cluster.clock.nanoseconds - began < 1_000_000_000)
+        let more: Document = ["getMore": id, "collection": "c", "maxTimeMS": 500]
+        #expect(try await cluster.ok(more)["cursor"]?.asDocument?["nextBatch"] == [["_id": 2]])
+        try cluster.group(1).loseOffice(losingEntries: false)
+        try await cluster.fails(.hostUnreachable, more)
+    }
+
     @Test func aGroupThatIsGivenUpIsNamedWithWhatItsNodesSaid() async throws {
         let cluster = try await cluster()
         try cluster.group(2).loseOffice(losingEntries: false)

@@ -54,6 +54,18 @@ import Testing
 
     private var recordings: Int { (1...3).reduce(0) { $0 + cluster.group($1).replica.database.recordingCount } }
 
+    @Test func F08_aDocumentIsLookedUpForAsLongAsItsGroupIsCrowded() async throws {
+        try await cluster.ok(["insert": "c", "documents": [["_id": 1]]])
+        let stream = try await open("c", ["fullDocument": "updateLookup"])
+        try await cluster.ok(["update": "c", "updates": [["q": ["_id": 1], "u": ["$set": ["n": 1]]]]])
+        let end = cluster.clock.nanoseconds + 15_000_000_000
+        cluster.isCrowded = { [clock = cluster.clock] request, _ in
+            [.find, .aggregate].contains(request.operation) && clock.nanoseconds < end
+        }
+        #expect(try await events(stream.more) == ["update c"])
+        #expect(cluster.clock.nanoseconds >= end)
+    }
+
     @Test func aClientsRouterThatHasMissedTheRiseOfTheLevelAsksBeforeItRefusesOrKeepsSilent() async throws {
         for router in cluster.routers {
             router.level = .first

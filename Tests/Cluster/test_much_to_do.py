@@ -334,7 +334,7 @@ def test_F01_the_command_bulkWrite_with_kinds_by_turns_happens_once(beside, db, 
                "lsid": {"id": Binary(os.urandom(16), 4)}, "txnNumber": Int64(1), "$db": "admin"}
     with beside.bystander(f"bulkWrite of {2 * count}, {'in' if ordered else 'without'} order, {placement}, twice"):
         for address in beside.cluster.addresses[:2]:
-            reply = raw_command(address, command, seconds=900)
+            reply = successful(raw_command(address, command, seconds=900))
             assert (reply["nErrors"], reply["nInserted"], reply["nUpserted"]) == (0, count, count)
             assert [result["idx"] for result in reply["cursor"]["firstBatch"]] == list(range(2 * count))
     assert db.documents.count_documents({"v": 1}) == 2 * count
@@ -702,7 +702,7 @@ def test_F08_a_thundering_herd(beside, db):
         assert all(connection.receive(deadline)["ok"] == 1 for connection in herd)
         for connection in herd:
             connection.send({"find": "documents", "filter": {"_id": 1}}, "much")
-        assert all(len(connection.receive(deadline)["cursor"]["firstBatch"]) == 1 for connection in herd)
+        assert all(len(successful(connection.receive(deadline))["cursor"]["firstBatch"]) == 1 for connection in herd)
 
 
 SCAN = {"filter": {"text": {"$regex": "y"}}}
@@ -717,6 +717,13 @@ SMALL_REQUESTS = {
         "pipeline": [{"$documents": [{}]}, {"$project": {"sum": {"$sum": {"$range": [0, 5_000]}}}}],
     },
 }
+
+
+def successful(reply):
+    """The reply to a bare connection; an error is raised as a driver would, with its code and its words."""
+    if reply["ok"] != 1:
+        raise OperationFailure(reply["errmsg"], reply["code"], reply)
+    return reply
 
 
 @contextlib.contextmanager
@@ -742,7 +749,8 @@ def test_F08_small_requests_that_come_all_at_once(beside, db, kind, connections)
         for connection in herd:
             connection.socket.sendall(connection.message(SMALL_REQUESTS[kind]) * each)
         for connection in herd:
-            assert all(decode(connection.receive())["ok"] == 1 for _ in range(each))
+            for _ in range(each):
+                successful(decode(connection.receive()))
 
 
 def test_F08_one_write_wakes_a_herd_of_tailable_cursors(beside, db):
@@ -755,7 +763,8 @@ def test_F08_one_write_wakes_a_herd_of_tailable_cursors(beside, db):
         with beside.bystander("600 tailable cursors that wake"):
             db.log.insert_many([{"text": "x" * 50} for _ in range(1_500)] + [{"_id": "last", "text": "y"}])
             for connection in herd:
-                assert decode(connection.receive())["cursor"]["nextBatch"] == [{"_id": "last", "text": "y"}]
+                cursor = successful(decode(connection.receive()))["cursor"]
+                assert cursor["nextBatch"] == [{"_id": "last", "text": "y"}]
 
 
 def test_F09_small_batches_that_nobody_asks_for_one_by_one(beside, db):
@@ -937,7 +946,8 @@ def test_F08_a_herd_is_answered_though_its_leader_is_killed_and_half_of_it_leave
         try:
             for number, connection in enumerate(herd[:300]):
                 for _ in range(4 if number % beside.cluster.size + 1 != victim else 0):
-                    assert decode(connection.receive())["cursor"]["firstBatch"] == [{"_id": "last", "text": "y"}]
+                    cursor = successful(decode(connection.receive()))["cursor"]
+                    assert cursor["firstBatch"] == [{"_id": "last", "text": "y"}]
         finally:
             beside.cluster.run("start", victim)
             beside.cluster.wait_for_leaders()

@@ -30,6 +30,9 @@ struct CommandContext: Sendable {
         return context
     }
 
+    /// For what the router reads by itself for this command: it has the command's time, and nothing else of it.
+    var timeAlone: CommandContext { CommandContext(deadline: deadline, limit: limit) }
+
     /// The same, ending at `end` at the latest.
     func ending(by end: UInt64) -> CommandContext {
         var context = self

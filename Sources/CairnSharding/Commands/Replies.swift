@@ -21,7 +21,9 @@ extension Router {
 
     /// What a client is told when its command has ended with an error.
     static func reply(to command: ClientCommand, failingWith error: QueryError) -> Document {
-        if error.code == .hostUnreachable, command.body["maxTimeMS"]?.isTruthy == true {
+        if error.code == .hostUnreachable, command.body["maxTimeMS"]?.isTruthy == true,
+            command.declaration?.specification.timeLimit != .awaitsData
+        {
             return errorReply(QueryError(.maxTimeMSExpired, "operation exceeded time limit: \(error.message)"))
         }
         return errorReply(error, retryable: command.session != nil && isWorthDriversRetry(error))

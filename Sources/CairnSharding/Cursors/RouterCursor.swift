@@ -154,7 +154,7 @@ final class RouterCursor {
     ///
     /// - Parameter batchSize: at most so many; nil for as many as a reply holds.
     func nextBatch(_ batchSize: Int?, _ context: CommandContext) async throws(QueryError) -> [Document] {
-        if let tail { return try await tail.nextBatch(batchSize) }
+        if let tail { return try await tail.nextBatch(batchSize, context.timeAlone) }
         if let changes { return try await changes.nextBatch(batchSize, context) }
         var context = context
         if let transaction { context.transaction = transaction }

@@ -32,13 +32,11 @@ final class TailReading {
         remaining = query.limit > 0 ? query.limit : nil
     }
 
-    func nextBatch(_ size: Int?) async throws(QueryError) -> [Document] {
+    func nextBatch(_ size: Int?, _ context: CommandContext) async throws(QueryError) -> [Document] {
         let end = router.clock.nanoseconds + patienceNanoseconds
         while true {
             let now = router.clock.nanoseconds
-            let batch = try await read(
-                size, patience: min(end - min(end, now), Self.waitNanosecondsMax),
-                router.ownStep)
+            let batch = try await read(size, patience: min(end - min(end, now), Self.waitNanosecondsMax), context)
             if !batch.isEmpty || isFinished || router.clock.nanoseconds >= end { return batch }
             if Task.isCancelled { throw QueryError(.interrupted, "operation was interrupted: its client is gone") }
         }

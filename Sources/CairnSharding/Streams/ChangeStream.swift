@@ -176,7 +176,8 @@ final class ChangeStream {
         }
         var count = all.count
         while true {
-            if let documents = try await router.documents(of: wanted.filter { $0 < count }.map { ($0, all[$0]) }) {
+            let changes = wanted.filter { $0 < count }.map { ($0, all[$0]) }
+            if let documents = try await router.documents(of: changes, context.timeAlone) {
                 return (Array(all.prefix(count)), documents)
             }
             guard count > 1 else { throw QueryError(.exceededMemoryLimit, "there is no memory to look a document up") }

@@ -124,17 +124,19 @@ extension Router {
     }
 
     /// The documents that changes were about, as they are now, by the changes' numbers; nil when they are too large.
-    func documents(of changes: [(number: Int, change: Change)]) async throws(QueryError) -> [Int: Document]? {
+    func documents(
+        of changes: [(number: Int, change: Change)], _ context: CommandContext
+    ) async throws(QueryError) -> [Int: Document]? {
         var found: [Int: Document] = [:]
         let collections = Dictionary(grouping: changes, by: \.change.origin.namespace)
         for (namespace, changes) in collections.sorted(by: { $0.value[0].number < $1.value[0].number }) {
-            guard try await catalogued(namespace, ownStep)?.isView == false else { continue }
+            guard try await catalogued(namespace, context)?.isView == false else { continue }
             let keys = changes.map { $0.change.event["documentKey"]?.asDocument ?? Document() }
             let filter: Document = ["_id": ["$in": .array(BSONArray(keys.compactMap { $0["_id"] }))]]
             let question = MergeExecution.Question(
                 number: 0, collection: namespace.collection, pipeline: [["$match": .document(filter)]], variables: [:],
                 collation: ["locale": "simple"], takesPieces: false)
-            guard let documents = try await documents(for: question, in: namespace.database, depth: 1, ownStep) else {
+            guard let documents = try await documents(for: question, in: namespace.database, depth: 1, context) else {
                 return nil
             }
             let byKey = Dictionary(documents.map { (["_id": $0["_id"] ?? .null] as Document, $0) }) { first, _ in first
