@@ -152,6 +152,17 @@ public struct WriteBatch: Sendable, Hashable {
         }
     }
 
+    /// The puts and deletions that are wanted by the first four bytes of their keys, as a big-endian number. It passes
+    /// over the others far sooner than ``forEach(_:)``.
+    package func writes(whereKeysBegin isWanted: (UInt32) -> Bool) -> WriteBatch {
+        var wanted = WriteBatch()
+        forEachBorrowed { _, kind, key, value in
+            guard kind != .deleteRange, isWanted(UInt32(key.prefix64(at: 0) >> 32)) else { return }
+            if kind == .put { wanted.put(key.copied(), value.copied()) } else { wanted.delete(key.copied()) }
+        }
+        return wanted
+    }
+
     // MARK: - Encoding
 
     @usableFromInline

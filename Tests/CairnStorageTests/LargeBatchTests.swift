@@ -67,6 +67,38 @@ import Testing
         #expect(engine.statistics.flushedBytes < long.count / 10)
     }
 
+    @Test(arguments: 1...20 as ClosedRange<UInt64>) func runsOfKeysThatOverlapAreSorted(seed: UInt64) throws {
+        var random = SeededGenerator(seed: seed)
+        var (batch, model) = (WriteBatch(), [[UInt8]: ArraySlice<UInt8>?]())
+        for run in 0..<30 as Range<UInt8> {
+            let (start, step) = (Int(random.next() % 8_000) + 1_000, Int(random.next() % 6) - 1)
+            for place in 0..<Int(random.next() % 1_000) {
+                let number = start + step * place
+                let key = [7, UInt8(number >> 8), UInt8(number & 255)] + repeatElement(0, count: Int(run % 2) * 30)
+                let value: ArraySlice<UInt8>? = random.oneIn(5) ? nil : [run, UInt8(place & 255)]
+                if let value { batch.put(key, value) } else { batch.delete(key) }
+                model[key] = .some(value)
+            }
+        }
+        let sorted = SortedBatch(batch, at: Version(1))
+        sorted.memtable.checkInvariants()
+        #expect(sorted.memtable.entryCount == model.count)
+        try engine.apply(batch, sorted: sorted, at: Version(1), mark: 1)
+        let wrong = try model.filter { try engine.get($0.key) != $0.value }
+        #expect(wrong.isEmpty)
+    }
+
+    @Test func writesAreChosenByTheBeginningOfTheirKeys() {
+        var wanted = WriteBatch()
+        wanted.put([0, 0, 1, 2, 9], [5])
+        wanted.delete([0, 0, 1, 2])
+        var all = wanted
+        all.put([2, 1, 0, 0], [6])
+        all.delete([0])
+        all.deleteRange(from: [0, 0, 1, 2], to: [1])
+        #expect(all.writes { $0 == 0x102 } == wanted)
+    }
+
     @Test func aSortedBatchComesWithTheKeysThatWereAddedToIt() throws {
         var (before, batch) = (WriteBatch(), WriteBatch())
         for key in 1...3 as ClosedRange<UInt8> { before.put([key], [0]) }

@@ -93,6 +93,31 @@ struct OrderedTree: ~Copyable {
         insert(entry, key, version)
     }
 
+    /// Adds the operations of a batch without range deletions. A key that belongs right behind the one before it needs
+    /// no search; any other costs two.
+    mutating func insert(mostlyAscending batch: WriteBatch, version: UInt64) {
+        var last: Position?
+        batch.forEachBorrowed { _, kind, key, value in
+            let entry = makeEntry(kind, key, value, version)
+            guard let place = last, fits(key, version, behind: place) else {
+                insert(entry, key, version)
+                last = lowerBound(key, version)
+                return
+            }
+            place.node.insertSlot(entry, at: place.slot &+ 1)
+            last = Position(node: place.node, slot: place.slot &+ 1)
+            count &+= 1
+            changes &+= 1
+        }
+    }
+
+    /// The first entry of the next leaf is also its separator, so whatever is below it belongs into this one.
+    @inline(__always)
+    private func fits(_ key: BorrowedBytes, _ version: UInt64, behind place: Position) -> Bool {
+        place.node.count < TreeNode.slotsMax && place.node.entry(at: place.slot).compare(key, version) < 0
+            && after(place).map { $0.node.entry(at: $0.slot).compare(key, version) > 0 } ?? true
+    }
+
     @inline(__always)
     private mutating func insert(_ entry: TreeEntry, _ key: BorrowedBytes, _ version: UInt64) {
         if root == nil {

@@ -2,13 +2,19 @@
 ///
 /// - Important: it serves one engine, once: that goes on to write into it.
 package struct SortedBatch: Sendable {
-    let memtable = TreeMemtable()
+    let memtable: TreeMemtable
     private let version: Version
     private let count: Int
 
     package init(_ batch: WriteBatch, at version: Version) {
         (self.version, count) = (version, batch.count)
-        Engine.insert(batch, version.rawValue, into: memtable)
+        if batch.rangeDeletions > 0 || batch.isMostlyLongValues {
+            memtable = TreeMemtable()
+            Engine.insert(batch, version.rawValue, into: memtable)
+        } else {
+            // So many are the index entries of one document, which come in their order.
+            memtable = TreeMemtable(mostlyAscending: batch, version: version.rawValue)
+        }
     }
 
     /// Takes in the puts and deletions that were added to its batch.

@@ -27,6 +27,13 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
         publish()
     }
 
+    /// With the operations of a batch that has no range deletions. Nobody else knows it yet, so no lock is taken.
+    init(mostlyAscending batch: WriteBatch, version: UInt64) {
+        tree = OrderedTree()
+        tree.insert(mostlyAscending: batch, version: version)
+        publish()
+    }
+
     /// To be called under the lock after each change.
     @inline(__always)
     private func publish() {
