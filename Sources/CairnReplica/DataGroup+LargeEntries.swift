@@ -21,12 +21,14 @@ extension DataGroup {
             return database.takeProposal(nowMilliseconds: now)
         }
         isPacking = true
+        let sort = database.sortingOfNextProposal
         readers.runLookup(pack) { [weak self] in
             guard let self else { return }
             isPacking = false
             // It is a whole entry, which waits for no more requests.
             openBytes += options.batchBytes
         }
+        if let sort { readers.runLookup(sort) {} }
         return nil
     }
 

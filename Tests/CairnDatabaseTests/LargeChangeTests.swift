@@ -40,13 +40,17 @@ import Testing
         try group.applyAll()
     }
 
-    @Test func F02_otherThreadsPackAndUnpackALargeEntry() throws {
+    /// The thread that is to sort ahead may come before the packing, after it, or when all is over.
+    @Test(arguments: 0..<3) func F02_otherThreadsPackAndUnpackALargeEntry(sortsAt: Int) throws {
         let follower = try TestGroup(options: group.options)
         try group.applyAll(to: follower.database)
         let document: Document = ["_id": 1, "tags": tags(0..<100)]
         #expect(try evaluate(group.request(.insert, [:], [document])).deferrals == 1)
         let pack = try #require(group.database.packingOfNextProposal(nowMilliseconds: group.now))
+        let sort = try #require(group.database.sortingOfNextProposal)
+        if sortsAt == 0 { sort() }
         pack()
+        if sortsAt == 1 { sort() }
         #expect(group.database.packingOfNextProposal(nowMilliseconds: group.now) == nil)
         group.propose()
         let payload = try #require(group.log.last).payload[...]
@@ -55,6 +59,7 @@ import Testing
             #expect(unpacked?.sorted != nil)
             try database.apply(index: UInt64(group.log.count), term: 1, payload: payload, unpacked: unpacked)
         }
+        if sortsAt == 2 { sort() }
         for replica in [group, follower] {
             #expect(try replica.find(["tags": 99]) == [document])
             try replica.validate()

@@ -62,7 +62,8 @@ extension Subject {
         var batch = PiecedBatch()
         batch.put([1], sharing: value.bytes)
         var payload = ProposalPayload(version: .zero, ceiling: .zero, touchesCatalog: true, batch: WriteBatch())
-        return [payload.encode(batch), payload.encode(batch, without: [value])]
+        let plain = payload.join(batch)
+        return [[], [value]].map { payload.encoded(batch, plain: plain, without: $0) }
     } read: { bytes in
         // An entry may rightly unpack to more than the fuzzer is allowed to allocate.
         guard ProposalPayload.batchByteCount(of: bytes) < 1 << 20 else { return }

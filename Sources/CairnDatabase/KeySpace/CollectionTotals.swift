@@ -23,7 +23,8 @@ struct CollectionTotals: Equatable, Sendable {
     static func key(_ collection: CollectionID) -> [UInt8] { KeySpace.prefix(collection, index) }
 
     /// No collection has the largest number.
-    static let markKey = key(CollectionID(.max))
+    static var markOwner: CollectionID { CollectionID(.max) }
+    static let markKey = key(markOwner)
 
     static func text(of key: ArraySlice<UInt8>, _ number: UInt16) -> String? {
         IndexID(number) == index ? "totals" : nil

@@ -14,16 +14,7 @@ package struct UnpackedEntry: Sendable {
             return
         }
         sorted = SortedBatch(payload.batch, at: payload.version)
-        var noted = WriteBatch()
-        payload.batch.forEach { operation in
-            switch operation {
-            case .put(let key, let value) where SystemKey.contains(key) || key.elementsEqual(CollectionTotals.markKey):
-                noted.put(key, value)
-            case .delete(let key) where SystemKey.contains(key): noted.delete(key)
-            default: break
-            }
-        }
-        self.noted = noted
+        noted = payload.batch.writes { CollectionID($0) == .system || CollectionID($0) == CollectionTotals.markOwner }
     }
 }
 
@@ -35,11 +26,19 @@ extension GroupDatabase {
         return { packing.run() }
     }
 
+    /// Sorts the writes of the proposal that is to be packed; nil when they are few. Done while the entry is packed and
+    /// replicated, it is not waited for after the commit.
+    package var sortingOfNextProposal: (@Sendable () -> Void)? {
+        guard let sorting = evaluator?.proposals.nextSorting else { return nil }
+        return { _ = sorting.outcome() }
+    }
+
     /// Nil when the committed entry is soon applied as it is.
     package func unpacking(of bytes: ArraySlice<UInt8>, term: UInt64) -> (@Sendable () -> UnpackedEntry?)? {
         guard ProposalPayload.batchByteCount(of: bytes) >= options.bytesCopiedAtOnce else { return nil }
         let (own, writesMax) = (ownProposal(bytes, term: term), options.writesAppliedAtOnce)
         if let own, own.batch.count <= writesMax { return nil }
+        if let own, let sorting = evaluator?.proposals.sorting(at: own.version) { return { sorting.outcome() } }
         return { [engine] in
             let payload = own ?? (try? ProposalPayload(decoding: bytes, filler: engine.appendPieces))
             return payload.map { UnpackedEntry($0, sortsAbove: writesMax) }

@@ -39,10 +39,15 @@ struct ProposalPayload {
         return bytes
     }
 
-    /// Takes `pieces` for its batch, and returns its encoding. What does not compress is copied only once.
-    mutating func encode(_ pieces: PiecedBatch, without shipped: [ShippedValue] = []) -> [UInt8] {
+    /// Takes `pieces` for its batch, and returns its encoding without compression, whose bytes the batch shares.
+    mutating func join(_ pieces: PiecedBatch) -> [UInt8] {
         var plain = header(reserving: pieces.byteCount)
         batch = pieces.join(behind: &plain)
+        return plain
+    }
+
+    /// Its encoding after ``join(_:)``, which returned `plain`. What does not compress is not copied again.
+    func encoded(_ pieces: PiecedBatch, plain: [UInt8], without shipped: [ShippedValue]) -> [UInt8] {
         let raw = batch.encodedSlice
         if !shipped.isEmpty {
             let (gaps, rest) = PayloadGap.cut(shipped, outOf: pieces, encoded: raw)

@@ -65,7 +65,7 @@ final class Evaluator {
         self.largeTables = largeTables
         self.transactions = transactions
         self.totals = totals
-        proposals = ProposalQueue(longValueBytes: options.bytesCopiedAtOnce)
+        proposals = ProposalQueue(options)
         changes = ChangeQueue(applied: engine.lastVersion)
         self.engine = engine
         self.options = options

@@ -13,19 +13,32 @@ struct ProposalQueue {
         let byteCount: Int
         /// Of one in pieces, until it is taken. The payload's batch is only its tail meanwhile.
         var packing: Packing?
+        /// Of one in pieces that has very many writes.
+        let sorting: WorkDoneOnce<UnpackedEntry>?
 
         var version: Version { payload.version }
     }
 
     /// Joins and compresses a proposal's pieces, once, on any thread.
     final class Packing: Sendable {
-        private let header: ProposalPayload
+        private let joining: WorkDoneOnce<(payload: ProposalPayload, plain: [UInt8])>
         private let pieces: PiecedBatch
         private let shipped: [ShippedValue]
         private let packed = Mutex<(payload: ProposalPayload, bytes: [UInt8])?>(nil)
 
         init(_ header: ProposalPayload, _ pieces: PiecedBatch, _ shipped: [ShippedValue]) {
-            (self.header, self.pieces, self.shipped) = (header, pieces, shipped)
+            (self.pieces, self.shipped) = (pieces, shipped)
+            joining = WorkDoneOnce {
+                var payload = header
+                let plain = payload.join(pieces)
+                return (payload, plain)
+            }
+        }
+
+        /// What another thread may do while this is compressed.
+        func sorting(above writesMax: Int) -> WorkDoneOnce<UnpackedEntry>? {
+            guard pieces.count > writesMax else { return nil }
+            return WorkDoneOnce { [joining] in UnpackedEntry(joining.outcome().payload, sortsAbove: writesMax) }
         }
 
         var isDone: Bool { packed.withLock { $0 != nil } }
@@ -33,8 +46,8 @@ struct ProposalQueue {
         @discardableResult
         func run() -> (payload: ProposalPayload, bytes: [UInt8]) {
             if let done = packed.withLock({ $0 }) { return done }
-            var payload = header
-            let bytes = payload.encode(pieces, without: shipped)
+            let (payload, plain) = joining.outcome()
+            let bytes = payload.encoded(pieces, plain: plain, without: shipped)
             packed.withLock { $0 = (payload, bytes) }
             return (payload, bytes)
         }
@@ -42,6 +55,7 @@ struct ProposalQueue {
 
     /// A value of so many bytes stays out of the open batch until that is packed.
     private let longValueBytes: Int
+    private let writesAppliedAtOnce: Int
     /// What the next proposal writes.
     var batch = PiecedBatch()
     var batchTouchesCatalog = false
@@ -56,7 +70,9 @@ struct ProposalQueue {
     /// So many of the last of them are not taken.
     private var closedCount = 0
 
-    init(longValueBytes: Int) { self.longValueBytes = longValueBytes }
+    init(_ options: GroupDatabaseOptions) {
+        (longValueBytes, writesAppliedAtOnce) = (options.bytesCopiedAtOnce, options.writesAppliedAtOnce)
+    }
 
     @inline(__always)
     mutating func put(_ key: [UInt8], _ value: ArraySlice<UInt8>) {
@@ -85,7 +101,9 @@ struct ProposalQueue {
             version: version, ceiling: ceiling, touchesCatalog: batchTouchesCatalog, batch: batch.tail)
         let packing = batch.isWhole ? nil : Packing(payload, batch, shipped)
         inFlight.append(
-            InFlight(position: openPosition, payload: payload, byteCount: batch.byteCount, packing: packing))
+            InFlight(
+                position: openPosition, payload: payload, byteCount: batch.byteCount, packing: packing,
+                sorting: packing?.sorting(above: writesAppliedAtOnce)))
         closedCount += 1
         inFlightBytes += batch.byteCount
         openPosition += 1
@@ -99,6 +117,12 @@ struct ProposalQueue {
     var nextPacking: Packing? {
         guard hasClosed, let packing = inFlight[inFlight.count - closedCount].packing else { return nil }
         return packing.isDone ? nil : packing
+    }
+
+    var nextSorting: WorkDoneOnce<UnpackedEntry>? { hasClosed ? inFlight[inFlight.count - closedCount].sorting : nil }
+
+    func sorting(at version: Version) -> WorkDoneOnce<UnpackedEntry>? {
+        inFlight.first { $0.version == version }?.sorting
     }
 
     mutating func takeClosed() -> Proposal? {
