@@ -36,7 +36,7 @@ public final class GroupDatabase {
     /// The transactions that applied state has staged, or finished lately.
     var staged = StagedTransactions()
     let cursors: CursorTable
-    private let largeTables = LargeTables()
+    let largeTables = LargeTables()
     /// What a leader has beyond the applied state; nil on a follower.
     var evaluator: Evaluator?
     /// The first damage that a read or the engine's background work met; the tablet has to be replaced.

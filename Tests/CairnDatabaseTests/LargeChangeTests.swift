@@ -153,6 +153,30 @@ import Testing
         #expect(wide.database.takeFreeingOfTables() != nil)
     }
 
+    @Test func F04_theTableOfAWriteThatIsGivenUpIsGivenAwayToo() throws {
+        let wide = try TestGroup()
+        try wide.start([.on(1, ["tags": 1])])
+        let request = wide.request(.insert, [:], [["_id": 1, "tags": tags(0..<6_000)]])
+        var prepared: PreparedWrite?
+        while prepared?.done[0]?[.entries] == nil { try #require(try wide.step(request, .cacheOnly, &prepared) == nil) }
+        prepared = nil
+        #expect(wide.database.takeFreeingOfTables() != nil)
+    }
+
+    @Test func F04_anIndexBuildKeepsTheEntriesOfADocumentThatHasLeftMemory() throws {
+        try group.insert(["_id": 1, "others": tags(0..<100)])
+        try group.addIndex(.on(2, ["others": 1]))
+        let request = group.request(.buildIndex, ["index": 2])
+        var prepared: PreparedWrite?
+        #expect(try group.step(request, .cacheOnly, &prepared) == nil)
+        let table = try #require(prepared?.bulks.first?.table)
+        try group.engine.flush()
+        #expect(try group.step(request, .cacheOnly, &prepared) == nil)
+        #expect(prepared?.bulks.first?.table === table)
+        #expect(try group.step(request, .cacheOnly, &prepared) != nil && group.database.unfinishedIndexes.isEmpty)
+        try group.validate()
+    }
+
     @Test func F04_aChangeOfThousandsOfPathsIsParsedElsewhere() throws {
         let paths = Value.document(Document((0..<4_000).map { ("field\($0)", Value($0)) }))
         let request = group.request(.findAndModify, ["query": ["_id": 1], "update": ["$set": paths], "upsert": true])

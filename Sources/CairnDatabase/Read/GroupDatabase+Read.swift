@@ -236,7 +236,8 @@ extension GroupDatabase {
         do {
             switch outcome.found {
             case .preparation(let prepared):
-                _ = try prepared.get()
+                // The write may end before it looks at them.
+                for bulk in try prepared.get().bulks { largeTables.keep(bulk.table) }
                 return nil
             case .unfinished: preconditionFailure("a read that goes on elsewhere has no answer yet")
             case .query(let query, let result):

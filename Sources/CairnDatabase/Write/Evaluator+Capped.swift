@@ -99,7 +99,7 @@ extension Evaluator {
                 }
                 (count, freed) = (count + 1, freed + old.size)
             }
-            return (documents: evicted.map(\.document), count: count, changes: changes.inBulk)
+            return EvictedEntries(documents: evicted.map(\.document), count: count, changes: changes.inBulk)
         } holds: {
             $0.documents.elementsEqual(evicted) { isSame($0, $1.document) }
         }
@@ -167,4 +167,11 @@ extension Evaluator {
         delete(CappedOrder.placeKey(collection.id, record: record[...]))
         put(CappedOrder.stateKey(collection.id), state.encoded[...])
     }
+}
+
+/// The index entries that leave a capped collection with the first `count` of some documents.
+struct EvictedEntries: Sendable {
+    let documents: [Document?]
+    let count: Int
+    let changes: IndexChanges
 }

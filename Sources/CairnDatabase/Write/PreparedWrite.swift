@@ -37,6 +37,15 @@ public struct PreparedWrite: Sendable {
     /// Whether some of its statements may have been carried out.
     public var isBegun: Bool { run != nil }
 
+    /// The index entries in bulk that were worked out for it.
+    var bulks: [BulkEntries] {
+        done.values.flatMap { work -> [BulkEntries] in
+            let own = work[.entries].flatMap { try? $0.result.get() as? [IndexID: EntryDifference] }
+            let evicted = work[.evictions].flatMap { try? $0.result.get() as? EvictedEntries }
+            return (own?.values.flatMap(\.changes.bulks) ?? []) + (evicted?.changes.bulks ?? [])
+        }
+    }
+
     /// Takes over what a statement has worked out so far, and forgets that of the statements before it.
     mutating func keepWork(of need: Unprepared) {
         done = done.filter { $0.key >= need.statement }

@@ -117,12 +117,13 @@ struct WritePreparation: Sendable {
     private func read(_ prepared: inout PreparedWrite, _ isOverdue: (@Sendable () -> Bool)?) throws {
         if let session = request.session { _ = try? engine.get(SessionID(session).key.bytes) }
         prepared.found = [:]
-        prepared.done = [:]
         if let collection { _ = try? engine.get(CollectionTotals.key(collection.id)[...]) }
         if readForUpkeep(&prepared) {
             prepared.rounds = Self.roundsMax
             return
         }
+        // Upkeep keeps what it has worked out: that may have taken so long that its documents have left memory.
+        prepared.done = [:]
         guard let collection else { return }
         let rule = WriteBody(request.body).bypassesValidation ? nil : collection.validation
         let validation = rule?.at(nowMilliseconds: context.nowMilliseconds)
