@@ -33,7 +33,7 @@ extension GroupRequest {
     /// tables everywhere.
     var pauseFactorInBackground: BackgroundPace.PauseFactor? {
         switch operation {
-        case .buildIndex: (busy: 30, idle: 6)
+        case .buildIndex: (busy: 40, idle: 6)
         case .insert, .adopt: documents.count > 1 && WriteBody(body).makesWay == true ? (busy: 60, idle: 20) : nil
         default: nil
         }

@@ -92,6 +92,14 @@ import Testing
         try await cluster.fails(.hostUnreachable, more)
     }
 
+    @Test func F04_aStepOfAnIndexBuildHasTheTimeOfTheLargestDocument() async throws {
+        let cluster = try await cluster()
+        let end = cluster.clock.nanoseconds + 30_000_000_000
+        cluster.isCrowded = { request, _ in request.operation == .buildIndex && cluster.clock.nanoseconds < end }
+        try await cluster.ok(["createIndexes": "c", "indexes": [["key": ["n": 1], "name": "n_1"]]])
+        #expect(cluster.clock.nanoseconds >= end)
+    }
+
     @Test func aGroupThatIsGivenUpIsNamedWithWhatItsNodesSaid() async throws {
         let cluster = try await cluster()
         try cluster.group(2).loseOffice(losingEntries: false)

@@ -194,7 +194,9 @@ extension Router {
             let owners = current.owners
             unfinished.removeAll { !owners.contains($0.chunk) }
             while !unfinished.isEmpty {
-                let context = ownStep
+                // The step may come to the largest document, and gets the time that its insertion had.
+                var context = ownStep
+                context.deadline += UInt64(Update.documentBytesMax) * options.byteNanoseconds
                 try context.checkInterruption()
                 let questions = unfinished.map { chunk, resume in
                     let body = BuildIndexBody(index: index.id, resume: resume)
