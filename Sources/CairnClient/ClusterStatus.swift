@@ -35,6 +35,15 @@ public struct ClusterStatus: Sendable {
     public var leaderlessGroups: [UInt32] { groups.filter { $0.leader == nil }.map(\.id) }
     public var groupCount: Int { groups.count }
 
+    /// For each group, the nodes that have a vote. Without a leader, the replica that has committed most says who.
+    package var lastKnownVoters: [[UInt64]] {
+        groups.map { group in
+            guard group.leader == nil else { return group.voters }
+            let replicas = nodes.compactMap { $0.reply?.replica(of: group.id) }
+            return replicas.first { $0["commitIndex"]?.int64Exactly == group.commitIndex }?.voters ?? []
+        }
+    }
+
     /// Asks every node; those that do not answer within two seconds are silent.
     ///
     /// - Throws: ``ClientError`` with code `unreachable` when none of `address` answers.
@@ -61,9 +70,7 @@ public struct ClusterStatus: Sendable {
                 // Of two that believe to lead, the one of the higher term does.
                 if replica["role"]?.stringValue == "leader", term >= result.term {
                     result.leader = node.id
-                    result.voters = (replica["voters"]?.asArray ?? []).compactMap {
-                        $0.int64Exactly.map(UInt64.init(clamping:))
-                    }
+                    result.voters = replica.voters
                 }
                 result.term = max(result.term, term)
                 result.commitIndex = max(result.commitIndex, replica["commitIndex"]?.int64Exactly ?? 0)
@@ -83,6 +90,10 @@ public struct ClusterStatus: Sendable {
 }
 
 extension Document {
+    fileprivate var voters: [UInt64] {
+        (self["voters"]?.asArray ?? []).compactMap { $0.int64Exactly.map(UInt64.init(clamping:)) }
+    }
+
     fileprivate func replica(of group: UInt32) -> Document? {
         guard case .array(let replicas)? = self["groups"] else { return nil }
         for case .document(let replica) in replicas where replica["group"]?.int64Exactly == Int64(group) {

@@ -32,6 +32,7 @@ struct NodeCommand: AsyncParsableCommand {
             try await Task.sleep(for: .milliseconds(200))
             let status = try await cluster.status()
             let (layout, behind) = (status.layout, status.nodesCatchingUp(since: earlier))
+            let voters = status.lastKnownVoters
             var table = Table(
                 ["node", "state", "client", "peer", "http", "replicas", "leads", "holds", "now"], numbers: [0, 5, 6, 7])
             for node in layout.nodes {
@@ -45,7 +46,7 @@ struct NodeCommand: AsyncParsableCommand {
                     node.clientAddress, node.peerAddress, node.httpAddress,
                     "\(layout.groups.count { $0.voters.contains(node.id) })",
                     "\(layout.groups.count { $0.preferredLeader == node.id })",
-                    "\(status.groups.count { $0.voters.contains(id) })", now,
+                    "\(voters.count { $0.contains(id) })", now,
                 ])
             }
             print(table.text)

@@ -238,6 +238,14 @@ def test_an_added_node_holds_nothing_until_it_runs_and_the_list_says_what_is(own
         assert "node 4 was removed from the cluster" in said and "--node" not in said
 
 
+def test_the_list_says_what_nodes_hold_while_no_group_has_a_leader(own_cluster):
+    for number in (2, 3):
+        own_cluster.run("kill", number)
+    wait_until(lambda: own_cluster.leaders(among=[1]) == {})
+    rows = [line.split() for line in node_command(own_cluster, "list").stdout.splitlines()]
+    assert [row[7] for row in rows[-3:]] == ["7"] * 3
+
+
 @pytest.mark.parametrize("way", ["readyz", "status --wait"])
 def test_a_node_is_not_ready_while_it_catches_up(own_cluster, way):
     def answer():

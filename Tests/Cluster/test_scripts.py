@@ -48,7 +48,7 @@ def test_up_is_idempotent(cluster):
 
 
 def test_cairn_status_shows_nodes_groups_and_leaders(cluster):
-    done = run(executable(cluster), "status", cluster.addresses[1])
+    done = run(executable(cluster), "status", "--wait", 30, cluster.addresses[1])
     assert done.returncode == 0, done.stdout
     assert "0 (meta)" in done.stdout and done.stdout.count(" up ") == 3
     cluster.run("kill", 1)
