@@ -45,7 +45,9 @@ extension Query {
             }
             bytes += documents.last!.byteCount
         }
-        let slots = share == .sessions ? nil : end.map { makeView().slots(of: collection, before: $0) }
+        let view = makeView()
+        let mode: ReadMode = view.limit?.mayUseDisk == false ? .cacheOnly : .any
+        let slots = share == .sessions ? nil : end.map { view.slots(of: collection, before: $0, mode) }
         return GroupReply(
             StepReply(scanned: scanned, resume: end?.dropFirst(KeySpace.prefixBytes), slots: slots),
             documents: documents)

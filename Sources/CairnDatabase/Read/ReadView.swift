@@ -48,14 +48,16 @@ struct ReadView {
 
     /// How far a walk over the records has come at `key`, in slots that lie behind it. Where they are in another order, it is
     /// the share of entries, as far as tables tell without being read.
-    func slots(of collection: CollectionState, before key: ArraySlice<UInt8>) -> Int {
+    ///
+    /// - Parameter mode: with `cacheOnly` it is 0 until the tables at both ends of the records are open.
+    func slots(of collection: CollectionState, before key: ArraySlice<UInt8>, _ mode: ReadMode) -> Int {
         guard collection.descriptor.isClustered else {
             return collection.owned.count(below: KeySpace.slot(ofRecord: key))
         }
         let prefix = KeySpace.prefix(collection.id, .records)
         let end = KeySpace.prefix(collection.id, IndexID(1))
-        guard let all = try? engine.estimateEntries(from: prefix[...], to: end[...], mode: .cacheOnly), all > 0,
-            let before = try? engine.estimateEntries(from: prefix[...], to: key, mode: .cacheOnly)
+        guard let all = try? engine.estimateEntries(from: prefix[...], to: end[...], mode: mode), all > 0,
+            let before = try? engine.estimateEntries(from: prefix[...], to: key, mode: mode)
         else { return 0 }
         return collection.owned.count * min(before, all) / all
     }

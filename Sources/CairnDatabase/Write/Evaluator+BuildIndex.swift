@@ -80,7 +80,7 @@ extension Evaluator {
         return GroupReply(
             StepReply(
                 scanned: records.count, resume: next?.dropFirst(KeySpace.prefixBytes),
-                slots: next.map { view.slots(of: collection, before: $0[...]) }))
+                slots: next.map { view.slots(of: collection, before: $0[...], .cacheOnly) }))
     }
 
     /// - Returns: whether they make the index multikey.

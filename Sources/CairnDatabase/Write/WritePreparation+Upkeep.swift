@@ -33,6 +33,7 @@ extension WritePreparation {
         else { return }
         let view = ReadView(engine: engine, version: nil)
         let step = try IndexBuildStep(request, of: collection, in: view)
+        if let next = step.next { _ = view.slots(of: collection, before: next[...], .any) }
         var count = 0
         for record in step.records where count < step.entriesMax && !hasManyEntries(record.document, in: index) {
             let (entries, _) = try index.entries(
