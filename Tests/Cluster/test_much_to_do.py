@@ -6,11 +6,13 @@ leader.
 
 With CAIRN_FULL=1 all is as large as users make it, with CAIRN_STRICT=1 the bystander's patience is what was promised and
 not what a busy machine of two cores allows. The figures are printed: pytest -rP.
+
+With CAIRN_TWIN=1 a second cluster runs, which has a bystander and nothing else to do. What that one waits comes from
+the processors and the disk that it shares, and from no queue in a node.
 """
 
 import contextlib
 import itertools
-import json
 import os
 import pathlib
 import random
@@ -19,9 +21,7 @@ import select
 import socket
 import statistics
 import struct
-import subprocess
 import sys
-import tempfile
 import threading
 import time
 import urllib.request
@@ -29,14 +29,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from bson import Binary, Int64, decode
-from conftest import STRICT, raw_command
+from bystander import Bystander
+from conftest import AS_INSTALLED, STRICT, Cluster, raw_command
 from pymongo import DeleteOne, IndexModel, InsertOne, MongoClient, UpdateOne
-from pymongo.errors import (
-    BulkWriteError,
-    DuplicateKeyError,
-    OperationFailure,
-    PyMongoError,
-)
+from pymongo.errors import BulkWriteError, DuplicateKeyError, OperationFailure
 from timing import in_time
 
 # isort: split
@@ -44,6 +40,7 @@ from timing import in_time
 from bare_client import Connection as BareConnection
 
 FULL = os.environ.get("CAIRN_FULL") == "1"
+TWIN = os.environ.get("CAIRN_TWIN") == "1"
 # Nobody waits longer than this for a single document, in seconds; and of a hundred calls 99 take no longer than that.
 LONGEST_WAIT = 0.25 if STRICT else 2.0
 USUAL_WAIT = 0.5
@@ -51,10 +48,8 @@ USUAL_WAIT = 0.5
 USUAL_WAIT_FACTOR = 5
 # So many calls, before a hundredth of them means something.
 CALLS_LEAST = 300
-# A bare sync that takes so long is a stall of the machine, which is taken off the longest wait.
-STALL = 0.1
-# Between the bystander's calls. With the short one, the bystander alone keeps a processor busy.
-PAUSE = 0.002 if FULL or STRICT else 0.02
+# Between the bystander's calls. With the short one, the bystander alone keeps a processor busy; two share that load.
+PAUSE = 0.007 if TWIN else 0.002 if FULL or STRICT else 0.02
 SETTLED_SECONDS = 7
 MIB = 1 << 20
 # What a node may have of memory beyond what it had before.
@@ -66,50 +61,11 @@ def size(small, whole):
     return whole if FULL else small
 
 
-def watch_machine(syncs, is_over):
-    """Syncs 4 KiB every 20 ms, and notes from when to when each was due and not done."""
-    with tempfile.TemporaryFile() as file:
-        while not is_over.is_set():
-            due = time.perf_counter() + 0.02
-            time.sleep(0.02)
-            os.pwrite(file.fileno(), bytes(4096), 0)
-            os.fdatasync(file.fileno())
-            syncs.append((due, time.perf_counter()))
-
-
-def stand_by(uri, databases):
-    """The bystander's process: goes on until its standard input ends, and prints how many seconds each call took."""
-    collections = [MongoClient(uri)[name].stones for name in databases]
-    for collection in collections:
-        collection.replace_one({"_id": "stone"}, {"weight": 1}, upsert=True)
-    calls, failures, syncs, is_over = [], [], [], threading.Event()
-    watcher = threading.Thread(target=watch_machine, args=(syncs, is_over), daemon=True)
-    watcher.start()
-    print("ready", flush=True)
-    for collection in itertools.cycle(collections):
-        if select.select([sys.stdin], [], [], PAUSE)[0]:
-            break
-        for name, call, argument in (("insert", collection.insert_one, {}), ("read", collection.find_one, {"_id": "stone"})):
-            began = time.perf_counter()
-            try:
-                call(argument)
-            except PyMongoError as failure:
-                failures.append(f"{name}: {failure}"[:200])
-            calls.append((began, time.perf_counter()))
-    is_over.set()
-    watcher.join()
-    stalls = [(due, done) for due, done in syncs if done - due > STALL]
-    bare = sorted(done - due for due, done in syncs)[int(len(syncs) * 0.99)] if syncs else 0
-    longest = max(ended - began - sum(max(0, min(ended, last) - max(began, first)) for first, last in stalls)
-                  for began, ended in calls)
-    print(json.dumps([sorted(ended - began for began, ended in calls), longest, bare, failures]))
-
-
 class Beside:
     """A cluster with a bystander."""
 
-    def __init__(self, cluster):
-        self.cluster, self.client = cluster, cluster.client()
+    def __init__(self, cluster, twin=None):
+        self.cluster, self.twin, self.client = cluster, twin, cluster.client()
         self.db = self.client.much
         self.db.command("create", "first")
         self.databases = self.pick_databases()
@@ -188,40 +144,47 @@ class Beside:
         for process in self.processes():
             (process / "clear_refs").write_text("5")  # the peak counts from now on
         terms, resident = self.terms(), self.memory("VmRSS")
-        with subprocess.Popen(
-            [sys.executable, __file__, *place], text=True,
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
-            assert process.stdout.readline() == "ready\n"
+        with contextlib.ExitStack() as at_work:
+            twin = self.twin and at_work.enter_context(Bystander(self.twin.uri, *self.databases, pause=PAUSE))
+            bystander = at_work.enter_context(Bystander(*place, pause=PAUSE))
             began = time.monotonic()
             try:
                 yield
             finally:
                 seconds = time.monotonic() - began
-                waits, longest, bare, failures = json.loads(process.communicate(timeout=120)[0])
-                usual = waits[int(len(waits) * 0.99)]
-                grown = self.memory("VmHWM") - resident
-                after = self.terms()
+                at_work.close()
+                waits, grown, after = bystander.waits, self.memory("VmHWM") - resident, self.terms()
                 changed = [group for group in terms if after[group] != terms[group]]
                 self.is_settled = not changed
-                print(f"{what}: {seconds:.1f} s; waits: {waits[-1] * 1e3:.0f} ms at most "
-                      f"({longest * 1e3:.0f} without the machine's stalls), "
-                      f"{usual * 1e3:.1f} ms at p99 of {len(waits)} (a bare sync: {bare * 1e3:.1f}), "
-                      f"{len(failures)} failed; memory: {grown // MIB} MiB more; "
-                      f"new leaders: {changed or 'none'}")
-        assert not failures, f"{len(failures)} calls for a single document failed: {failures[:2]}"
+                print(f"{what}: {seconds:.1f} s; waits: {waits}; memory: {grown // MIB} MiB more; "
+                      f"new leaders: {changed or 'none'}" + (f"; at the twin: {twin.waits}" if twin else ""))
+        assert not waits.failures, f"{len(waits.failures)} calls for a single document failed: {waits.failures[:2]}"
         assert grown <= MEMORY_BYTES, f"a node took {grown // MIB} MiB more"
         in_time(not changed, f"groups {changed} have changed their leaders:\n{self.last_words()}")
+        longest = waits.longest_without_stalls
         in_time(longest <= LONGEST_WAIT, f"somebody waited {longest:.2f} s for a single document")
         if self.quiet is None:
-            self.quiet = usual
-        if len(waits) >= CALLS_LEAST:
+            self.quiet = waits.p99
+        if waits.calls >= CALLS_LEAST:
             most = USUAL_WAIT_FACTOR * self.quiet if STRICT else USUAL_WAIT
-            in_time(usual <= most, f"one in a hundred waited {usual * 1e3:.1f} ms for a single document")
+            in_time(waits.p99 <= most, f"one in a hundred waited {waits.p99 * 1e3:.1f} ms for a single document")
 
 
 @pytest.fixture(scope="module")
-def beside(installed_cluster):
-    return Beside(installed_cluster)
+def twin():
+    if not TWIN:
+        yield None
+        return
+    cluster = Cluster(environment=AS_INSTALLED)
+    try:
+        yield cluster.up()
+    finally:
+        cluster.remove()
+
+
+@pytest.fixture(scope="module")
+def beside(installed_cluster, twin):
+    return Beside(installed_cluster, twin)
 
 
 @pytest.fixture
@@ -988,7 +951,3 @@ def test_F01_a_bulk_write_whose_leader_is_killed_happens_once(beside, db):
     assert db.documents.distinct("v") == [1]
     beside.cluster.run("start", victim)
     beside.cluster.wait_for_leaders()
-
-
-if __name__ == "__main__":
-    stand_by(sys.argv[1], sys.argv[2:])
