@@ -26,7 +26,7 @@ struct LongBlockTests {
     private func merged(urgency: Double = 0, rest: @escaping (Double) -> Void = { _ in }) throws -> [UInt8] {
         let reader = try TableReader(
             table, path: "/d/table", fileSystem: disk, cache: BlockCache(capacityBytes: 1 << 20))
-        let pace = WritePace(share: 0.1, rightOfWay: way, processorShare: { 0.25 }, urgency: { urgency }, rest: rest)
+        let pace = WritePace(share: 0.1, rightOfWay: way, urgency: { urgency }, rest: rest)
         let iterator = reader.makeIterator(.merging(MergedBlocks(pace: pace)))
         try iterator.seekToFirst()
         return Array(iterator.value())

@@ -32,16 +32,6 @@ struct WritePaceTests {
         #expect(WritePace.pause(after: 20, making: 0, share: 0.25, urgency: 0).isNear(0.05))
     }
 
-    @Test func whoMayHaveAQuarterOfAProcessorRestsThreeTimesAsLongAsTheBytesTook() {
-        func pause(making: Double, urgency: Double = 0) -> Double {
-            WritePace.pause(after: 0.001, making: making, share: 0.5, processorShare: 0.25, urgency: urgency)
-        }
-        #expect(pause(making: 0.004).isNear(0.012))
-        #expect(pause(making: 0.004, urgency: 0.5).isNear(0.006))
-        #expect(pause(making: 0.004, urgency: 1) == 0)
-        #expect(pause(making: 20).isNear(0.05))
-    }
-
     @Test func aPaceRestsAfterEachWriteUnlessThereIsAHurry() {
         var rests = 0
         var urgency = 0.0

@@ -38,7 +38,7 @@ struct CacheSize: Hashable, Sendable {
 
 extension NodeConfiguration {
     /// How many nodes of the cluster share this node's machine, itself included.
-    fileprivate var nodesOnThisMachine: Int {
+    var nodesOnThisMachine: Int {
         func machine(_ node: NodeAddress) -> String {
             let host = node.client.host
             return host == "localhost" || host == "::1" || host.hasPrefix("127.") ? "localhost" : host

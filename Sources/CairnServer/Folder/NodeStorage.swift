@@ -39,7 +39,7 @@ final class NodeStorage: Sendable {
     private let cache: BlockCache
     private let memory: MemoryBudget
     private let compactionRate: RateLimit?
-    let spareProcessors = SpareProcessors()
+    let spareProcessors: SpareProcessors
     private let rightOfWay = RightOfWay()
     private let prepared = PreparedTablets()
     /// Where reads go that are not answered from memory.
@@ -80,6 +80,7 @@ final class NodeStorage: Sendable {
         writer = LogWriter(log)
         // Half of the cores at most are left to compactions, which run at low priority.
         background = ThreadBackgroundExecutor(flushThreads: 1, compactionThreads: max(1, System.coreCount / 2))
+        spareProcessors = SpareProcessors(of: System.coreCount, owners: configuration.nodesOnThisMachine)
         let cacheSize = CacheSize(configuration)
         logger.info(
             "block cache", metadata: ["MiB": "\(cacheSize.bytes >> 20)", "reason": "\(cacheSize.reason)"])

@@ -1,36 +1,18 @@
 import CairnFiles
 import Synchronization
 
-/// Whether the machine has processors that nobody uses, as far as the owner of some engines has told them.
-public final class SpareProcessors: Sendable {
-    private let exist = Atomic(true)
-
-    public init() {}
-
-    public var areThere: Bool {
-        get { exist.load(ordering: .relaxed) }
-        set { exist.store(newValue, ordering: .relaxed) }
-    }
-}
-
-/// Leaves disk and processors to others between the writes of a flush or a compaction.
+/// Leaves the disk to others between the writes of a flush or a compaction.
 ///
 /// Whoever syncs a log waits behind everything that the disk was given before. Tables written at full speed fill its queue
 /// for as long as they take, and every commit of that time comes late. So a writer of tables takes a share of the disk's
 /// time only (``EngineOptions/backgroundDiskShare``), measured by how long its own writes take, and less patience the more
 /// others depend on its end.
-///
-/// A compaction does likewise with the time in which it makes what it writes, where others could use the processor. Its
-/// low priority is not enough: to the kernel that counts among the threads of one session, and not towards other
-/// programs.
 struct WritePace {
     /// So much is read at once.
     static let pieceBytes = 1 << 20
 
     /// Of the disk's time, above 0 and up to 1.
     private let share: Double
-    /// Of a processor's time, likewise.
-    private let processorShare: () -> Double
     /// From 0, nobody needs the tables soon, to 1, somebody waits for them.
     private let urgency: () -> Double
     /// Waits for so many seconds, or until there is a hurry.
@@ -39,12 +21,10 @@ struct WritePace {
     private var lastEnd: ContinuousClock.Instant?
 
     init(
-        share: Double, rightOfWay: RightOfWay? = nil, processorShare: @escaping () -> Double = { 1 },
-        urgency: @escaping () -> Double, rest: @escaping (Double) -> Void
+        share: Double, rightOfWay: RightOfWay? = nil, urgency: @escaping () -> Double, rest: @escaping (Double) -> Void
     ) {
         self.share = share
         self.rightOfWay = rightOfWay
-        self.processorShare = processorShare
         self.urgency = urgency
         self.rest = rest
     }
@@ -53,9 +33,7 @@ struct WritePace {
     mutating func wrote(since start: ContinuousClock.Instant) {
         let end = ContinuousClock.now
         let making = lastEnd.map { max(0, (start - $0).inSeconds) } ?? 0
-        let pause = Self.pause(
-            after: (end - start).inSeconds, making: making, share: share, processorShare: processorShare(),
-            urgency: urgency())
+        let pause = Self.pause(after: (end - start).inSeconds, making: making, share: share, urgency: urgency())
         if pause > 0 { rest(pause) }
         rightOfWay?.giveWay()
         lastEnd = ContinuousClock.now
@@ -66,8 +44,8 @@ struct WritePace {
     func read(_ count: Int, at offset: UInt64, from file: any ReadableFile) throws(FileError) -> [UInt8] {
         var bytes: [UInt8] = []
         bytes.reserveCapacity(count)
-        var pace = self
         while bytes.count < count {
+            var pace = self
             let start = ContinuousClock.now
             let piece = try file.read(
                 at: offset + UInt64(bytes.count), count: min(Self.pieceBytes, count - bytes.count))
@@ -78,17 +56,15 @@ struct WritePace {
     }
 
     /// How long to wait after a write of `writing` seconds, whose bytes took `making` seconds to make.
-    static func pause(
-        after writing: Double, making: Double, share: Double, processorShare: Double = 1,
-        urgency: @autoclosure () -> Double
-    ) -> Double {
+    static func pause(after writing: Double, making: Double, share: Double, urgency: @autoclosure () -> Double)
+        -> Double
+    {
         let forDisk = writing * (1 / share - 1)
-        let forProcessors = making * (1 / processorShare - 1)
         // What was spent on making the bytes left the disk alone already.
-        guard forDisk > making || forProcessors > 0 else { return 0 }
+        guard forDisk > making else { return 0 }
         let patience = 1 - min(1, max(0, urgency()))
         // A disk that hangs is no reason to be slow afterwards.
-        return max(0, min(forDisk * patience, pauseMax) - making, min(forProcessors * patience, pauseMax))
+        return max(0, min(forDisk * patience, pauseMax) - making)
     }
 
     private static let pauseMax = 0.05
@@ -103,14 +79,17 @@ extension Engine {
     func makePace(for kind: BackgroundWork) -> WritePace? {
         guard options.backgroundDiskShare < 1 else { return nil }
         return WritePace(
-            share: options.backgroundDiskShare, rightOfWay: options.rightOfWay,
-            processorShare: {
-                // Writers wait for flushes, and those are short.
-                kind == .flush || self.options.spareProcessors?.areThere != false ? 1 : 0.25
-            },
-            urgency: { self.urgency(of: kind) },
-            rest: { seconds in self.work.wait(seconds: seconds) { $0.isHurried } })
+            share: options.backgroundDiskShare, rightOfWay: options.rightOfWay, urgency: { self.urgency(of: kind) },
+            rest: rest)
     }
+
+    /// Nil where background work may have a whole processor.
+    func makeProcessorPace(for kind: BackgroundWork) -> ProcessorPace? {
+        guard options.backgroundDiskShare < 1, let processors = options.spareProcessors else { return nil }
+        return ProcessorPace(share: { processors.share(for: kind) }, urgency: { self.urgency(of: kind) }, rest: rest)
+    }
+
+    private func rest(seconds: Double) { work.wait(seconds: seconds) { $0.isHurried } }
 
     private func urgency(of kind: BackgroundWork) -> Double {
         if work.withLock({ $0.isHurried }) || options.memoryBudget?.isShort == true { return 1 }

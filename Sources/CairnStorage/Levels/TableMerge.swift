@@ -21,6 +21,8 @@ struct TableMerge {
     /// Asked now and then; the merge stops with an error when it says so.
     let isCancelled: () -> Bool
 
+    private var work: BackgroundWork { bottom == nil ? .flush : .compaction }
+
     /// - Returns: the new tables, in key order. On an error the files that were begun are left to the caller, whom
     ///   `began` told their numbers.
     func run(
@@ -44,7 +46,7 @@ struct TableMerge {
                 try TableBuilder(
                     number: number, level: bottom?.level ?? 0, directory: engine.directory,
                     fileSystem: engine.fileSystem, options: engine.options,
-                    pace: engine.makePace(for: bottom == nil ? .flush : .compaction), isInMemory: isInMemory)
+                    pace: engine.makePace(for: work), isInMemory: isInMemory)
             }
         }
         func finish(before cutTo: [UInt8]?) throws(StorageError) {
@@ -81,6 +83,8 @@ struct TableMerge {
         var pending: [(version: UInt64, isSuperseded: Bool)] = []
         var isBottom = false
         var steps = 0
+        var pace = engine.makeProcessorPace(for: work)
+        var sliceBytes = 0
 
         try source.seekToFirst()
         while source.isValid {
@@ -121,6 +125,11 @@ struct TableMerge {
                 }
             }
             supersededAt = version
+            sliceBytes &+= ProcessorPace.entryBytes &+ source.lentValue.count
+            if sliceBytes >= ProcessorPace.sliceBytes {
+                pace?.endSlice()
+                sliceBytes = 0
+            }
             try source.next()
         }
         for fence in fences { try finish(before: fence) }
