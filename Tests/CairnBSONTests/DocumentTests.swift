@@ -141,6 +141,13 @@ struct DocumentTests {
         #expect(builder.finish() == [:], "a finished builder starts again")
     }
 
+    @Test(arguments: [0, 9, 1_000]) func anArrayThatIsExtendedIsLikeOneThatWasBuiltInOneGo(count: Int) {
+        let values = (0..<count + 2).map { Value($0) }
+        var array = ArrayBuilder(extending: BSONArray(values.prefix(count)), capacity: 16)
+        for value in values.suffix(2) { array.append(value) }
+        #expect(array.finish().document.bytes == BSONArray(values).document.bytes)
+    }
+
     @Test func elementsOfAnArrayAreNamedByTheirPlaces() {
         var array = ArrayBuilder()
         for index in 0..<1_000_020 { array.append(.bool(index & 1 == 1)) }

@@ -7,6 +7,13 @@ public struct ArrayBuilder: Sendable {
 
     public init(capacity: Int = 128) { builder = DocumentBuilder(capacity: capacity) }
 
+    /// Begins with the elements of `array`, which are copied in one piece.
+    package init(extending array: BSONArray, capacity: Int) {
+        builder = DocumentBuilder(capacity: capacity)
+        builder.append(elementsOf: array.document)
+        count = array.count
+    }
+
     init(continuing builder: DocumentBuilder) { self.builder = builder }
 
     /// The bytes written so far.

@@ -182,8 +182,7 @@ enum UpdateAction: Sendable {
         } else {
             for element in array { seen.insert(try element.meteredKey(under: collation)) }
         }
-        var result = ArrayBuilder(capacity: array.document.capacityForMore)
-        for element in array.document { result.append(valueOf: element) }
+        var result = ArrayBuilder(extending: array, capacity: array.document.capacityForMore)
         for addition in additions where seen.insert(try addition.meteredKey(under: collation)).inserted {
             result.append(addition)
         }
@@ -237,8 +236,7 @@ struct PushSpecification: Sendable {
     func apply(to array: BSONArray) throws(QueryError) -> BSONArray {
         try WorkMeter.pass(values.count)
         if position == nil && slice == nil && order == nil {
-            var result = ArrayBuilder(capacity: array.document.capacityForMore)
-            for element in array.document { result.append(valueOf: element) }
+            var result = ArrayBuilder(extending: array, capacity: array.document.capacityForMore)
             for value in values { result.append(value) }
             return result.finish()
         }
