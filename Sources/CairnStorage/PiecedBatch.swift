@@ -2,13 +2,17 @@
 /// do the copying.
 @usableFromInline
 package struct PiecedBatch: Sendable {
-    /// The operations since the last piece.
+    /// The operations since the last piece. Others only append to it.
     @usableFromInline package var tail = WriteBatch()
     /// The bytes of those before. In the encoding they follow each other from ``firstPieceOffset`` on.
     package private(set) var pieces: [ArraySlice<UInt8>] = []
     @usableFromInline var countInPieces = 0
     @usableFromInline var bytesInPieces = 0
+    /// The last puts of ``tail`` that a later one may replace, oldest first.
+    private var replaceable: [(key: [UInt8], place: Range<Int>)] = []
+    @usableFromInline var replacedCount = 0
 
+    private static let replaceableMax = 8
     package static let firstPieceOffset = WriteBatch.headerBytes
 
     package init() {}
@@ -17,6 +21,8 @@ package struct PiecedBatch: Sendable {
     @inlinable package var isWhole: Bool { countInPieces == 0 }
     @inlinable package var isEmpty: Bool { count == 0 }
     @inlinable package var count: Int { countInPieces &+ tail.count }
+    /// Grows with each operation, also with one that replaces another.
+    @inlinable package var addedCount: Int { count &+ replacedCount }
     @inlinable package var byteCount: Int { bytesInPieces &+ tail.byteCount }
 
     package mutating func put(_ key: [UInt8], sharing value: ArraySlice<UInt8>) {
@@ -24,14 +30,37 @@ package struct PiecedBatch: Sendable {
         tail.begin(.put, key.count)
         tail.bytes.append(contentsOf: key)
         tail.appendVarint(value.count)
-        add(exchange(&tail, with: WriteBatch()))
+        endTail()
         pieces.append(value)
         bytesInPieces += value.count
     }
 
+    /// Takes out what this has put under the same key a moment ago. A batch has one version, so nobody could see that.
+    package mutating func replace(_ key: [UInt8], with value: ArraySlice<UInt8>) {
+        if let index = replaceable.firstIndex(where: { $0.key == key }) {
+            let gone = replaceable.remove(at: index).place
+            tail.removePut(at: gone)
+            replacedCount += 1
+            for later in index..<replaceable.count {
+                let place = replaceable[later].place
+                replaceable[later].place = place.lowerBound - gone.count..<place.upperBound - gone.count
+            }
+        } else if replaceable.count == Self.replaceableMax {
+            replaceable.removeFirst()
+        }
+        let start = tail.byteCount
+        tail.put(key, value)
+        replaceable.append((key, start..<tail.byteCount))
+    }
+
     package mutating func append(sharing batch: WriteBatch) {
-        add(exchange(&tail, with: WriteBatch()))
+        endTail()
         add(batch)
+    }
+
+    private mutating func endTail() {
+        add(exchange(&tail, with: WriteBatch()))
+        replaceable = []
     }
 
     private mutating func add(_ batch: WriteBatch) {

@@ -184,6 +184,14 @@ public struct WriteBatch: Sendable, Hashable {
         bytes.append(UInt8(truncatingIfNeeded: rest))
     }
 
+    /// - Parameter place: of a whole put in the encoding.
+    mutating func removePut(at place: Range<Int>) {
+        own()
+        precondition(bytes[place.lowerBound] == EntryKind.put.rawValue, "no put begins at \(place.lowerBound)")
+        bytes.removeSubrange(place)
+        setCount(count - 1)
+    }
+
     /// Copies what was decoded, so that something can be added to it.
     @inline(__always)
     private mutating func own() {

@@ -110,4 +110,29 @@ import Testing
         #expect(try [1, 2, 3].map { try engine.get([$0]) } == [[1], nil, [0]])
         #expect(try engine.get([1], at: Version(1)) == [0])
     }
+
+    @Test func aBatchWhosePutsReplaceEachOtherLeavesWhatAllOfThemWould() throws {
+        var random = SeededGenerator(seed: 4)
+        var expected: [UInt8: [UInt8]] = [:]
+        for version: UInt64 in 1...50 {
+            var batch = PiecedBatch()
+            for _ in 0..<200 {
+                let key = UInt8.random(in: 0..<12, using: &random)
+                let value = random.bytes(Int.random(in: 0..<200, using: &random))
+                expected[key] = value
+                switch Int.random(in: 0..<20, using: &random) {
+                case 0: batch.put([key], sharing: value[...])
+                case 1, 2: batch.tail.put([key], value)
+                case 3, 4:
+                    batch.tail.delete([key])
+                    expected[key] = nil
+                default: batch.replace([key], with: value[...])
+                }
+            }
+            #expect(batch.addedCount == 200 && batch.count < 200)
+            var bytes: [UInt8] = []
+            try engine.apply(batch.join(behind: &bytes), at: Version(version), mark: version)
+            for key: UInt8 in 0..<12 { #expect(try engine.get([key]).map { Array($0) } == expected[key]) }
+        }
+    }
 }

@@ -268,7 +268,7 @@ final class Evaluator {
     var hasWritten: Bool { hasLogged || transaction.map { $0.position != transactionBegan } ?? false }
 
     /// Whether it has added to the proposals.
-    private var hasLogged: Bool { (openPosition, proposals.batch.count) != began }
+    private var hasLogged: Bool { (openPosition, proposals.batch.addedCount) != began }
 
     /// Whether the statement at hand has had its share of steps and may begin anew elsewhere.
     var isToBePutAside: Bool { !limit.mayUseDisk && meter.isSpent }
@@ -346,7 +346,7 @@ final class Evaluator {
         self.prepared = prepared
         defer { (self.prepared, changedSinceSearch) = (nil, nil) }
         isBounded = mode == .cacheOnly || prepared?.hasReaders == true
-        began = (openPosition, proposals.batch.count)
+        began = (openPosition, proposals.batch.addedCount)
         self.mode = mode
         isOneOfMany = request.documents.count > 8
         cost = 0

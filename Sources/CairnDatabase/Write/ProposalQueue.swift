@@ -55,6 +55,8 @@ struct ProposalQueue {
 
     /// A value of so many bytes stays out of the open batch until that is packed.
     private let longValueBytes: Int
+    /// A document of so many bytes is in an entry once, however many clients change it while the batch is open.
+    private var replacedBytesMin: Int { longValueBytes >> 8 }
     private let writesAppliedAtOnce: Int
     /// What the next proposal writes.
     var batch = PiecedBatch()
@@ -76,7 +78,13 @@ struct ProposalQueue {
 
     @inline(__always)
     mutating func put(_ key: [UInt8], _ value: ArraySlice<UInt8>) {
-        if value.count < longValueBytes { batch.tail.put(key, value) } else { batch.put(key, sharing: value) }
+        if value.count >= longValueBytes {
+            batch.put(key, sharing: value)
+        } else if value.count >= replacedBytesMin, KeySpace.isRecord(key) {
+            batch.replace(key, with: value)
+        } else {
+            batch.tail.put(key, value)
+        }
     }
 
     /// The position that an answer rests on which has seen everything so far; zero when nothing is under way.
