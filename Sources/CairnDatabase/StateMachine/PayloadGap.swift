@@ -37,6 +37,7 @@ struct PayloadGap {
         _ values: [ShippedValue], outOf batch: PiecedBatch, encoded: ArraySlice<UInt8>
     ) -> (gaps: [PayloadGap], rest: [UInt8]) {
         var (gaps, rest) = ([PayloadGap](), [UInt8]())
+        rest.reserveCapacity(max(0, values.reduce(encoded.count) { $0 - $1.bytes.count }))
         var (next, end) = (0, PiecedBatch.firstPieceOffset)
         for written in batch.pieces where gaps.count < UInt8.max {
             end += written.count
