@@ -99,6 +99,28 @@ import Testing
         #expect(decoded.result(of: 20)?.upserted == "id")
     }
 
+    @Test func twoSessionRecordsMergeAsTheirStatementsDoOneByOne() {
+        var random = SeededGenerator(seed: 6)
+        func record() -> SessionRecord {
+            var record = SessionRecord(transactionNumber: 5, milliseconds: 9)
+            for _ in 0..<Int.random(in: 0...30, using: &random) {
+                record.add(.random(in: -5...30, using: &random), StatementResult(n: .random(in: 1...2, using: &random)))
+            }
+            record.addFence(Repetition(sender: .random(in: 0...6, using: &random)))
+            return record
+        }
+        for _ in 0..<500 {
+            var merged = record()
+            var expected = merged
+            let other = record()
+            for statement in other.statements where expected.result(of: statement) == nil {
+                if let result = other.result(of: statement) { expected.add(statement, result) }
+            }
+            merged.add(other)
+            #expect(merged == expected)
+        }
+    }
+
     @Test func payloadSurvivesBothCodecs() throws {
         for size in [0, 100, 5_000] {
             var batch = WriteBatch()

@@ -112,8 +112,20 @@ struct SessionRecord: Hashable {
     /// Adds what another group did under the same number.
     mutating func add(_ other: SessionRecord) {
         isExpired = isExpired || other.isExpired
-        for statement in other.statements where result(of: statement) == nil {
-            add(statement, other.result(of: statement)!)
+        for entry in fences + other.results.statements where other.isExecuted(entry) && !isExecuted(entry) {
+            results[entry] = other.results[entry]
+        }
+        // The groups of a spread collection have a statement by turns, so that there are thousands of ranges.
+        var (own, others) = (executed[...], other.executed[...])
+        executed = []
+        while let first = own.first ?? others.first {
+            let isOthers = others.first.map { $0.lowerBound <= first.lowerBound } ?? false
+            let next = isOthers ? others.removeFirst() : own.removeFirst()
+            if let last = executed.last, Int(next.lowerBound) <= Int(last.upperBound) + 1 {
+                executed[executed.count - 1] = last.lowerBound...max(last.upperBound, next.upperBound)
+            } else {
+                executed.append(next)
+            }
         }
     }
 
