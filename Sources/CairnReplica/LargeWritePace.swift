@@ -12,6 +12,8 @@ public final class LargeWritePace {
     static let shortShareBytes = 256 << 10
     /// For so long after a small request the next one is expected.
     static let bystanderNanoseconds: UInt64 = 500_000_000
+    /// Small requests with shorter gaps are a run. It is expected to go on for as long as it has, up to this.
+    static let runNanoseconds: UInt64 = 50_000_000
     /// What a byte adds to the pause: every node copies it into its log, its memtable and its tables.
     static let byteNanoseconds: UInt64 = 16
     static let groupsMax = 5
@@ -25,7 +27,9 @@ public final class LargeWritePace {
     static let smallEntryWrites = 16
 
     /// Large writes that have begun and have no answer yet.
-    var underWay = 0
+    var underWay = 0 { didSet { run = nil } }
+    /// When the small requests came that have followed each other since the last large write.
+    private var run: (first: UInt64, last: UInt64)?
     private var bystanderUntil: UInt64 = 0
     /// Until when a bystander is expected of whom this loop sees only the log entries.
     private var distantBystanderUntil: UInt64 = 0
@@ -38,12 +42,16 @@ public final class LargeWritePace {
 
     /// Notes a request that this loop carries out or passes on.
     ///
-    /// Only what comes during a large write is a bystander: a client that reads and then writes much waits for nobody.
+    /// What comes during a large write is a bystander. What comes before may be its own client, so a run counts for
+    /// a moment only: long enough that a bystander's next request does not meet the write at full speed.
     public func note(_ request: GroupRequest, to group: GroupID, _ clock: any RouterClock) {
         guard group != .meta, request.isSmall else { return }
         let now = clock.nanoseconds
         (formerSmallRequestAt, smallRequestAt) = (smallRequestAt, now)
-        if underWay > 0 { bystanderUntil = now &+ Self.bystanderNanoseconds }
+        let first = run.flatMap { now &- $0.last < Self.runNanoseconds ? $0.first : nil } ?? now
+        run = (first, now)
+        let expected = underWay > 0 ? Self.bystanderNanoseconds : min(now &- first, Self.runNanoseconds)
+        bystanderUntil = max(bystanderUntil, now &+ expected)
     }
 
     /// Takes back the note of a request that looked small and changes a large document: it is not its own company.

@@ -70,6 +70,22 @@ import Testing
         #expect(group.replica.largeWritePace.underWay == 0)
     }
 
+    @Test(arguments: [10, 60] as [UInt64])
+    func F01_afterARunOfSmallRequestsALargeWriteBeginsSlowly(gapMilliseconds: UInt64) throws {
+        for id in 0..<20 {
+            clock.advance(nanoseconds: gapMilliseconds * 1_000_000)
+            insert(id..<id + 1)
+            try group.settle()
+        }
+        let over = clock.nanoseconds + LargeWritePace.runNanoseconds
+        insert(20..<420)
+        try group.settle()
+        #expect(answers.count == (gapMilliseconds == 10 ? 20 : 21))
+        #expect(!group.replica.largeWritePace.hasBystander(at: over, groups: 1))
+        try finish()
+        #expect(answers.last == 400)
+    }
+
     @Test(arguments: [3, 100]) func F01_aLargeWritePausesForAnotherLeadersEntryOfFewKeys(writes: Int) throws {
         let pace = group.replica.largeWritePace
         insert(0..<400)
