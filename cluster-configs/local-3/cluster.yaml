@@ -37,7 +37,7 @@ node:
   # Whether tests may cut the node off from its peers and make its commands fail. Not for production.
   # test-commands: false
   # The newest level that the node says it knows. A lower one keeps the way back to an older release open.
-  # level: 5
+  # level: 6
 
 raft:
   # Milliseconds between a leader's heartbeats (10 to 1,000).

@@ -51,7 +51,7 @@ extension Evaluator {
             throw Self.transactionTooOld(stamp, newest: known.transactionNumber)
         }
         guard known.transactionNumber == stamp.transactionNumber,
-            known.executed.last.map({ $0.upperBound >= GroupRequest.statementsOfPart }) ?? false
+            let last = known.executed.last?.upperBound, last / GroupRequest.statementsOfPart >= request.part
         else { return record }
         var record = record
         for statement in request.statementIDs where record.result(of: statement) == nil {
@@ -104,6 +104,7 @@ extension Evaluator {
             }
             record.add(known)
         }
+        record = try withFirstPart(record, of: request, stamp, session)
         for statement in request.statementIDs.isEmpty ? record.statements : request.statementIDs {
             guard let result = record.result(of: statement) else { continue }
             executed.append(

@@ -17,9 +17,11 @@ public struct Level: RawRepresentable, Hashable, Comparable, Sendable, CustomStr
     public static let changeStreams = Level(rawValue: 4)
     /// Large documents go through the log in pieces, ahead of the entries that write them.
     public static let shipments = Level(rawValue: 5)
+    /// Sessions remember long insertions in parts, where the routers of older releases would not look.
+    public static let insertionParts = Level(rawValue: 6)
 
     /// The levels that this build can work at.
-    public static let known = first...shipments
+    public static let known = first...insertionParts
 
     public static func < (left: Level, right: Level) -> Bool { left.rawValue < right.rawValue }
 

@@ -82,7 +82,7 @@ public struct NodeConfiguration: Sendable {
     public var eventLoops = 1
     /// The newest level that the node says it knows. Below this build's, it keeps the cluster where older builds can
     /// still come back.
-    public var level = 5
+    public var level = 6
     var newestLevel: Level { Level(rawValue: UInt16(clamping: level)) }
     /// A name that all nodes of a cluster share; peers of another name are refused.
     public var clusterName = "cairn"

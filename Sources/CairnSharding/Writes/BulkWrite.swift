@@ -95,7 +95,7 @@ private final class BulkWriter {
         defer { if context.session == nil { router.caller.giveBack(stamp) } }
         var batch = try await router.insertBatch(
             operations.map(\.statement), statementIDs: operations.map { request.statementIDs[$0.index] }, options)
-        batch.part = request.part(of: operations[0])
+        if request.isOrdered { batch.parts = .one(request.part(of: operations[0])) }
         let writer = InsertWriter(
             router: router, namespace: request.namespaces[operations[0].namespace], batch: batch, stamp: stamp,
             options: options, context)

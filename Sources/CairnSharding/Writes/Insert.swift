@@ -43,8 +43,9 @@ extension Router {
         -> InsertBatch
     {
         var documents = documents
-        var turnBegan = clock.nanoseconds
         var batch = InsertBatch(statementIDs: statementIDs)
+        batch.parts = await insertionParts(for: statementIDs)
+        var turnBegan = clock.nanoseconds
         batch.reserve(documents.count)
         for index in documents.indices {
             if index & 127 == 127 || documents[index].byteCount > 8 << 10 { try await makeWay(since: &turnBegan) }
@@ -103,12 +104,13 @@ struct InsertBatch {
     /// The documents that no group is asked about.
     var refusals: [Int: QueryError] = [:]
     var statementIDs: [Int32]
-    /// Under which part of the numbered write all of them are remembered.
-    var part: Int32 = 0
+    var parts = InsertionParts.one(0)
 
     init(statementIDs: [Int32]) {
         self.statementIDs = statementIDs
     }
+
+    func part(of index: Int) -> Int32 { parts.part(of: statementIDs[index]) }
 
     mutating func reserve(_ count: Int) {
         ids.reserveCapacity(count)
@@ -283,10 +285,15 @@ final class InsertWriter {
 
     /// Which documents of the batch a former try of the same command stored.
     private func executedStatements() async throws(QueryError) -> Set<Int> {
-        let executed = try await router.executed(
-            stamp, statementIDs: batch.statementIDs, part: batch.part, of: descriptor, context)
         var indexes: Set<Int> = []
-        for (index, id) in batch.statementIDs.enumerated() where executed[id] != nil { indexes.insert(index) }
+        var rest = batch.statementIDs.indices
+        while let part = rest.first.map(batch.part) {
+            let members = rest.prefix { batch.part(of: $0) == part }
+            rest = rest[members.endIndex...]
+            let executed = try await router.executed(
+                stamp, statementIDs: members.map { batch.statementIDs[$0] }, part: part, of: descriptor, context)
+            indexes.formUnion(members.filter { executed[batch.statementIDs[$0]] != nil })
+        }
         return indexes
     }
 
@@ -328,6 +335,7 @@ final class InsertWriter {
             bytes += batch.documents[queue[end]].byteCount
             if end > queue.startIndex, bytes > router.options.requestBytesMax { break }
             if end - queue.startIndex == router.options.requestDocumentsMax { break }
+            if batch.part(of: queue[end]) != batch.part(of: queue[queue.startIndex]) { break }
             end += 1
         }
         let part = queue[queue.startIndex..<end]
@@ -336,8 +344,9 @@ final class InsertWriter {
     }
 
     private func question(_ chunk: ChunkReference, _ indexes: ArraySlice<Int>, ordered: Bool) -> Question {
-        Question(
-            .insert, to: chunk, of: descriptor, body: options.body(isOrdered: ordered, part: batch.part),
+        let part = batch.part(of: indexes[indexes.startIndex])
+        return Question(
+            .insert, to: chunk, of: descriptor, body: options.body(isOrdered: ordered, part: part),
             documents: indexes.map { batch.documents[$0] }
         ).numbered(stamp, indexes.map { batch.statementIDs[$0] })
     }
