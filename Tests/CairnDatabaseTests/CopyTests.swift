@@ -146,6 +146,34 @@ import Testing
         #expect(try copy.find([:]) == [["_id": 1, "n": 2]])
     }
 
+    /// Around a rise of the level, either try may come through a router that sends all under the first part.
+    @Test(arguments: [(0, 5), (5, 0)] as [(Int32, Int32)], [false, true])
+    func C11_anInsertionIsFoundUnderThePartOfItsFirstTry(parts: (first: Int32, retry: Int32), isCopied: Bool) throws {
+        var group = try TestGroup()
+        func request(_ operation: GroupOperation, _ ids: [Int32], part: Int32) -> GroupRequest {
+            group.request(
+                operation, ["part": .int32(part)], operation == .insert ? ids.map { ["_id": .int32($0)] } : [],
+                session: .test(1, 10), statements: ids)
+        }
+        try group.start()
+        try group.run(request(.insert, [5_000, 9_998], part: parts.first))
+        if isCopied {
+            let records = try changes(group, .sessions)
+            group = try TestGroup()
+            group.descriptor.retriesUntil = Int64(group.now) + 600_000
+            try group.start()
+            try group.run(group.request(.adopt, ["share": "sessions"], records))
+        } else {
+            try group.run(group.request(.delete, [:], [["q": [:], "limit": 0]]))
+        }
+
+        let all: [Int32] = [5_000, 9_998, 9_999]
+        let known = ExecutedReply(try group.run(request(.checkExecuted, all, part: parts.retry)).body)
+        #expect(known.statements.map(\.id) == [5_000, 9_998])
+        #expect(try group.run(request(.insert, all, part: parts.retry)).body == ["n": 3])
+        #expect(try group.find([:]) == [["_id": 9_999]])
+    }
+
     @Test func C11_aCopyAnswersForTheSessionsOfItsOriginal() throws {
         let original = try TestGroup()
         try original.start()

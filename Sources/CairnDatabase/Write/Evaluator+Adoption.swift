@@ -93,12 +93,9 @@ extension Evaluator {
     /// - Throws: ``QueryError`` 225 (TransactionTooOld) when they carried out a later write of the session; 217
     ///   (IncompleteTransactionHistory) when they have forgotten the results of this one.
     func withAdopted(
-        _ record: SessionRecord, _ stamp: SessionStamp, _ session: SessionID, _ collection: CollectionState,
-        _ context: EvaluationContext
+        _ record: SessionRecord, _ stamp: SessionStamp, _ session: SessionID, by copy: CollectionID
     ) throws -> SessionRecord {
-        guard awaitsRetries(collection, context), let adopted = try adoptedRecord(session, of: collection.id) else {
-            return record
-        }
+        guard let adopted = try adoptedRecord(session, of: copy) else { return record }
         if adopted.transactionNumber > stamp.transactionNumber {
             throw Self.transactionTooOld(stamp, newest: adopted.transactionNumber)
         }
@@ -112,7 +109,7 @@ extension Evaluator {
 
     /// Whether clients may still try writes again that the collection's original has carried out. A wall clock that is
     /// ahead must not end that time, so this leader also has to have known the collection for a while.
-    private func awaitsRetries(_ collection: CollectionState, _ context: EvaluationContext) -> Bool {
+    func awaitsRetries(_ collection: CollectionState, _ context: EvaluationContext) -> Bool {
         guard let until = collection.descriptor.retriesUntil else { return false }
         let now = context.monotonicMilliseconds
         guard let since = copiesKnownSince[collection.id] else {

@@ -38,24 +38,39 @@ extension Evaluator {
         return SessionRecord(transactionNumber: stamp.transactionNumber, milliseconds: now)
     }
 
-    /// Adds what a session did before its writes had parts, and makes sure that a part of an old write is not taken for
-    /// a new one.
+    /// Adds what another try did with the request's statements under other parts, and makes sure that a part of an old
+    /// write is not taken for a new one. A router that knows no parts, or has not heard of their level, sends all
+    /// under the first.
     ///
+    /// - Parameter copy: a collection whose adopted records count, too.
     /// - Throws: ``QueryError`` 225 (TransactionTooOld).
-    func withFirstPart(
-        _ record: SessionRecord, of request: GroupRequest, _ stamp: SessionStamp, _ session: SessionID
+    func withOtherParts(
+        _ record: SessionRecord, of request: GroupRequest, _ stamp: SessionStamp, _ session: SessionID,
+        adoptedBy copy: CollectionID?
     ) throws -> SessionRecord {
-        let first = SessionID(stamp)
-        guard session != first, let known = try sessionRecord(first) else { return record }
-        guard known.transactionNumber <= stamp.transactionNumber else {
-            throw Self.transactionTooOld(stamp, newest: known.transactionNumber)
-        }
-        guard known.transactionNumber == stamp.transactionNumber,
-            let last = known.executed.last?.upperBound, last / GroupRequest.statementsOfPart >= request.part
-        else { return record }
         var record = record
-        for statement in request.statementIDs where record.result(of: statement) == nil {
-            if let result = known.result(of: statement) { record.add(statement, result) }
+        func add(_ statements: ArraySlice<Int32>, under part: Int32) throws {
+            let other = SessionID(stamp, part: part)
+            let records = [try sessionRecord(other), try copy.flatMap { try adoptedRecord(other, of: $0) }]
+            for case let known? in records where known.transactionNumber >= stamp.transactionNumber {
+                guard known.transactionNumber == stamp.transactionNumber else {
+                    throw Self.transactionTooOld(stamp, newest: known.transactionNumber)
+                }
+                guard let last = known.executed.last?.upperBound else { continue }
+                for statement in statements where statement <= last && record.result(of: statement) == nil {
+                    if let result = known.result(of: statement) { record.add(statement, result) }
+                }
+            }
+        }
+        var rest = request.statementIDs[...]
+        if session != SessionID(stamp) {
+            try add(rest, under: 0)
+        } else if request.operation == .insert || request.operation == .checkExecuted {
+            while let part = rest.first.map(GroupRequest.part(ofInsertion:)) {
+                let members = rest.prefix { GroupRequest.part(ofInsertion: $0) == part }
+                rest = rest[members.endIndex...]
+                if part > 0 { try add(members, under: part) }
+            }
         }
         return record
     }
@@ -104,7 +119,7 @@ extension Evaluator {
             }
             record.add(known)
         }
-        record = try withFirstPart(record, of: request, stamp, session)
+        record = try withOtherParts(record, of: request, stamp, session, adoptedBy: request.collection)
         for statement in request.statementIDs.isEmpty ? record.statements : request.statementIDs {
             guard let result = record.result(of: statement) else { continue }
             executed.append(

@@ -184,8 +184,10 @@ extension Evaluator {
             return run
         }
         let session = SessionID(stamp, part: request.part)
-        let own = try withFirstPart(try beginWrite(stamp, session, context), of: request, stamp, session)
-        let record = try withAdopted(own, stamp, session, collection, context)
+        let copy = awaitsRetries(collection, context) ? collection.id : nil
+        var record = try beginWrite(stamp, session, context)
+        record = try withOtherParts(record, of: request, stamp, session, adoptedBy: copy)
+        if let copy { record = try withAdopted(record, stamp, session, by: copy) }
         var run = StatementRun(request, session: session, record: record)
         try requireClaim(of: request, run)
         if run.isFenced { throw GroupFailure.unavailable("a later copy of this write has been answered") }

@@ -71,6 +71,13 @@ public struct GroupRequest: Sendable {
     /// of which (`part`, nothing for the first).
     public static let statementsOfPart: Int32 = 1_000
 
+    /// The part of an insertion from ``Level/insertionParts`` on. Five parts of other statements make one: a request
+    /// has one part, and all groups are to get much of it.
+    package static func part(ofInsertion statementID: Int32) -> Int32 {
+        let joined: Int32 = 5
+        return max(0, statementID) / (joined * statementsOfPart) * joined
+    }
+
     /// A document of this size waits in its group until little else is under way.
     public static let largeDocumentBytes = 1 << 20
 

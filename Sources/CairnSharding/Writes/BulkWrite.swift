@@ -95,7 +95,9 @@ private final class BulkWriter {
         defer { if context.session == nil { router.caller.giveBack(stamp) } }
         var batch = try await router.insertBatch(
             operations.map(\.statement), statementIDs: operations.map { request.statementIDs[$0.index] }, options)
-        if request.isOrdered { batch.parts = .one(request.part(of: operations[0])) }
+        batch.parts =
+            request.isOrdered
+            ? .one(request.part(of: operations[0])) : await router.insertionParts(for: batch.statementIDs)
         let writer = InsertWriter(
             router: router, namespace: request.namespaces[operations[0].namespace], batch: batch, stamp: stamp,
             options: options, context)

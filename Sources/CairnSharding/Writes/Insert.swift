@@ -29,6 +29,7 @@ extension Router {
         var batch = try await insertBatch(
             documents, statementIDs: try Router.statementIDs(of: command, count: documents.count), options)
         batch.refusals.merge(command.unreadable) { $1 }
+        batch.parts = await insertionParts(for: batch.statementIDs)
 
         let stamp = command.session ?? command.routersStamp ?? caller.takeSession()
         defer { if command.session == nil { caller.giveBack(stamp) } }
@@ -44,7 +45,6 @@ extension Router {
     {
         var documents = documents
         var batch = InsertBatch(statementIDs: statementIDs)
-        batch.parts = await insertionParts(for: statementIDs)
         var turnBegan = clock.nanoseconds
         batch.reserve(documents.count)
         for index in documents.indices {
