@@ -39,7 +39,7 @@ struct Planner {
                 ErrorCode(51173), "When using min()/max() a hint of which index to use must be provided")
         }
         // Every way below goes through all conditions.
-        if filter.source.byteCount > 64 << 10 { try WorkMeter.pass(parsing: filter.source.byteCount) }
+        if filter.source.byteCount > Self.longFilterBytes { try WorkMeter.pass(parsing: filter.source.byteCount) }
         if let hint { return PlanChoice(winner: try hinted(filter, sort, hint, window)) }
         if let access = recordAccess(filter) {
             // One document is in every order.
@@ -63,6 +63,8 @@ struct Planner {
         winner.shape = shape
         return PlanChoice(winner: winner, rejected: candidates.map(\.plan))
     }
+
+    private static let longFilterBytes = 64 << 10
 
     /// Ids that are looked for in every group, so that its plan shows what it was asked for.
     private static let fewIDs = 64
@@ -171,6 +173,8 @@ struct Planner {
     private func wholeIndex(_ filter: Filter, _ needs: QueryNeeds) throws -> Plan? {
         // Of a capped collection the order of insertion is wanted.
         guard let shown = needs.shown, needs.isDistinct || collection.cappedLimits == nil else { return nil }
+        // The bounds of a long filter cost more than the sample.
+        if filter.source.byteCount > Self.longFilterBytes, try !hasLargeDocuments() { return nil }
         var best: (plan: Plan, index: IndexState)?
         for index in collection.indexes where isUsable(index) {
             guard !index.descriptor.isSparse, index.extractor.condition == nil else { continue }
@@ -181,6 +185,10 @@ struct Planner {
         }
         guard let best else { return nil }
         if needs.isDistinct, filter.isAlwaysTrue, best.index.paths[0] == shown[0] { return best.plan }
+        return try hasLargeDocuments() ? best.plan : nil
+    }
+
+    private func hasLargeDocuments() throws -> Bool {
         let lower = KeySpace.prefix(collection.id, .records)
         let documents = try view.range(lower: lower[...], upper: KeySpace.prefix(collection.id, IndexID(1))[...])
         var bytes = 0
@@ -189,7 +197,7 @@ struct Planner {
             bytes += documents.value.count
             count += 1
         }
-        return bytes > count * Self.largeDocumentBytes ? best.plan : nil
+        return bytes > count * Self.largeDocumentBytes
     }
 
     func plan(
