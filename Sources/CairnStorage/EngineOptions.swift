@@ -82,8 +82,8 @@ public struct EngineOptions: Sendable {
     /// the next memtable fills, or as tables gather in level 0.
     public var backgroundDiskShare = 1.0
 
-    /// Where it says that there are none, a compaction takes a quarter of a processor's time while nobody waits for it;
-    /// nil lets it take all. Goes with a ``backgroundDiskShare`` below 1.
+    /// Holds flushes and compactions that nobody waits for to a share of the processors' time; nil lets them take all.
+    /// Goes with a ``backgroundDiskShare`` below 1.
     public var spareProcessors: SpareProcessors?
 
     /// Whom flushes and compactions make way for. Goes with a ``backgroundDiskShare`` below 1.

@@ -1,4 +1,5 @@
 import CairnSimulator
+import Glibc
 import Testing
 
 @testable import CairnStorage
@@ -13,6 +14,19 @@ struct ProcessorPaceTests {
     @Test func whoMayHaveAQuarterRestsThreeTimesAsLongAsItWorked() {
         #expect(microseconds(afterWorking: 0.001) == 3_000)
         #expect(microseconds(afterWorking: 20) == 50_000)
+    }
+
+    @Test func aCompactionThatAFlushStartsHasItsOwnPriority() async {
+        let own = nice(0)
+        let executor = ThreadBackgroundExecutor(flushThreads: 1, compactionThreads: 1, flushNiceness: 7)
+        defer { executor.shutDown() }
+        let found: [Int32] = await withCheckedContinuation { continuation in
+            executor.submit(.flush) {
+                let ofFlush = nice(0)
+                executor.submit(.compaction) { continuation.resume(returning: [ofFlush, nice(0)]) }
+            }
+        }
+        #expect(found == [7, 10].map { min(19, own + $0) })
     }
 
     @Test func whatItHasWaitedForOthersCounts() {

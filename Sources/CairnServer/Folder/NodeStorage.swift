@@ -79,7 +79,9 @@ final class NodeStorage: Sendable {
         self.logger = logger
         writer = LogWriter(log)
         // Half of the cores at most are left to compactions, which run at low priority.
-        background = ThreadBackgroundExecutor(flushThreads: 1, compactionThreads: max(1, System.coreCount / 2))
+        // A flush has until the next memtable is full, and a loop has a client waiting.
+        background = ThreadBackgroundExecutor(
+            flushThreads: 1, compactionThreads: max(1, System.coreCount / 2), flushNiceness: 7)
         spareProcessors = SpareProcessors(of: System.coreCount, owners: configuration.nodesOnThisMachine)
         let cacheSize = CacheSize(configuration)
         logger.info(

@@ -8,7 +8,7 @@
 
 /// Threads that all engines of a process share: some for flushes, some of low priority for compactions.
 ///
-/// Writers wait for flushes, so those run at the process's own priority and never behind a compaction; requests come
+/// Writers wait for flushes, so those have the higher priority and never run behind a compaction; requests come
 /// before compactions, whose arrears are bounded by the writers' slowing down. Threads start with the first job of their
 /// kind and end with ``shutDown()``, which lets running jobs end.
 public final class ThreadBackgroundExecutor: BackgroundExecutor {
@@ -21,11 +21,20 @@ public final class ThreadBackgroundExecutor: BackgroundExecutor {
 
     private let monitor = Monitor(State())
     private let threadsMax: [Int]
+    private let ownNiceness = nice(0)
+    private let flushNiceness: Int32
+    private static let compactionNiceness: Int32 = 10
 
-    /// How many jobs of each kind run at once; at least 1.
-    public init(flushThreads: Int, compactionThreads: Int) {
+    /// How many jobs of each kind run at once; at least 1. Flushes have the process's own priority.
+    public convenience init(flushThreads: Int, compactionThreads: Int) {
+        self.init(flushThreads: flushThreads, compactionThreads: compactionThreads, flushNiceness: 0)
+    }
+
+    /// - Parameter flushNiceness: what is added to the process's own for flushes.
+    package init(flushThreads: Int, compactionThreads: Int, flushNiceness: Int32) {
         precondition(flushThreads >= 1 && compactionThreads >= 1, "an executor without threads for all work")
         threadsMax = [flushThreads, compactionThreads]
+        self.flushNiceness = flushNiceness
     }
 
     deinit { shutDown() }
@@ -53,7 +62,8 @@ public final class ThreadBackgroundExecutor: BackgroundExecutor {
     }
 
     private func startThread(for work: BackgroundWork) {
-        let worker = Worker(monitor: monitor, work: work)
+        let niceness = ownNiceness + (work == .flush ? flushNiceness : Self.compactionNiceness)
+        let worker = Worker(monitor: monitor, work: work, niceness: niceness)
         let context = unsafe Unmanaged.passRetained(worker).toOpaque()
         var thread = pthread_t()
         // Safety: the thread takes over the retained worker.
@@ -74,16 +84,18 @@ public final class ThreadBackgroundExecutor: BackgroundExecutor {
     private final class Worker {
         let monitor: Monitor<State>
         let work: BackgroundWork
+        let niceness: Int32
 
-        init(monitor: Monitor<State>, work: BackgroundWork) {
+        init(monitor: Monitor<State>, work: BackgroundWork, niceness: Int32) {
             self.monitor = monitor
             self.work = work
+            self.niceness = niceness
         }
 
         func run() {
             #if os(Linux)
-                // On Linux this is about the calling thread alone.
-                if work == .compaction { _ = nice(10) }
+                // On Linux this is about the calling thread alone, which has begun as nice as the one that started it.
+                _ = nice(niceness - nice(0))
             #endif
             while let job = take() { job() }
         }
