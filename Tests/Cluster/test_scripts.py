@@ -1,6 +1,7 @@
 """What scripts/cluster and the executable promise to people and to other programs."""
 
 import json
+import os
 import re
 import socket
 import subprocess
@@ -27,6 +28,15 @@ def test_status_prints_a_line_for_each_node(cluster):
         assert re.fullmatch(
             rf"node={number} pid=\d+ state=up client=127\.0\.0\.1:{cluster.base + number - 1} "
             rf"peer=127\.0\.0\.1:{cluster.base + 99 + number} http=127\.0\.0\.1:{cluster.base + 999 + number} data=\S+", line)
+
+
+def test_nodes_that_start_together_share_a_session_and_no_process_group(cluster):
+    cluster.run("down")
+    cluster.run("up")
+    pids = [int(pid) for pid in re.findall(r"pid=(\d+)", cluster.run("status"))]
+    (session,) = set(map(os.getsid, pids))
+    assert session != os.getsid(0)
+    assert list(map(os.getpgid, pids)) == pids
 
 
 def test_states_and_exit_codes_are_honest(cluster):
