@@ -65,7 +65,7 @@ enum GroupCallCommand {
                 }
             }
             LargeMessages.apart {
-                let pieces = ClientConnection.pieces(of: [encode(answer, to: request, numbered: answerID)[...]])
+                let pieces = LongAnswers.pieces(of: [encode(answer, to: request, numbered: answerID)[...]])
                 loop.onLoop { loop in
                     if let connection = loop.sessions.connections[id] { loop.write(pieces, to: connection) }
                 }

@@ -26,8 +26,6 @@ final class ClientConnection {
     static let bytesAtOnce = 8 << 10
     /// Memory for answers that an idle connection keeps.
     private static let keptBytesMax = 2 << 10
-    /// A longer answer is handed over in pieces, whose memory is free as soon as they are sent.
-    static let pieceBytes = 1 << 20
 
     let id: ConnectionID
     let channel: any Channel
@@ -66,6 +64,9 @@ final class ClientConnection {
     var wait: ConnectionWait?
     /// Answers of this turn of the loop that have not left yet.
     var outgoing = ByteBuffer()
+    /// What the channel is still to be given of long answers, and of short ones behind them.
+    var longAnswers: LongAnswers? { lastLongAnswers?.isEmpty == false ? lastLongAnswers : nil }
+    private var lastLongAnswers: LongAnswers?
     /// Bytes of answers that the client has not taken, as far as they are too many for the socket.
     var unsent = UnsentAnswers()
     /// Whether the channel has room for answers, as it was last said: to ask it costs more, and that is done for each
@@ -99,7 +100,7 @@ final class ClientConnection {
     /// take its answers.
     var isReady: Bool { !isAnswering && (isClosed || isWritable) && claim != .waiting }
 
-    func writabilityChanged() { isWritable = channel.isWritable }
+    func writabilityChanged() { isWritable = longAnswers == nil && channel.isWritable }
 
     func enqueue(_ message: ArraySlice<UInt8>) {
         waiting.append(message)
@@ -127,26 +128,31 @@ final class ClientConnection {
     func append(_ bytes: [UInt8]) { outgoing.writeBytes(bytes) }
 
     /// Sends a long answer, after those that have gathered.
-    func send(_ pieces: [ByteBuffer]) {
+    func send(_ pieces: [ByteBuffer], in turns: LoopTurns, onProgress: @escaping () -> Void) {
         flush()
-        for piece in pieces { channel.write(piece, promise: nil) }
-        channel.flush()
+        let queue = longAnswers ?? LongAnswers(for: channel, turns, onProgress: onProgress)
+        lastLongAnswers = queue
+        for piece in pieces { queue.append(piece) }
     }
 
-    /// A long answer in pieces.
-    static func pieces(of parts: [ArraySlice<UInt8>]) -> [ByteBuffer] {
-        parts.flatMap { part in
-            stride(from: part.startIndex, to: part.endIndex, by: pieceBytes).map { start in
-                ByteBuffer(bytes: part[start..<min(start + pieceBytes, part.endIndex)])
-            }
-        }
+    private func send(_ bytes: ByteBuffer, promise: EventLoopPromise<Void>? = nil) {
+        guard let longAnswers else { return channel.writeAndFlush(bytes, promise: promise) }
+        longAnswers.append(bytes, promise: promise)
+    }
+
+    /// Lets the client go once it has taken its answers.
+    func finish() {
+        flush()
+        let taken = channel.eventLoop.makePromise(of: Void.self)
+        taken.futureResult.whenComplete { [channel] _ in channel.close(promise: nil) }
+        send(ByteBuffer(), promise: taken)
     }
 
     /// Sends the answers that have gathered.
     func flush() {
         guard outgoing.readableBytes > 0 else { return }
         let bytes = exchange(&outgoing, with: ByteBuffer())
-        channel.writeAndFlush(bytes, promise: nil)
+        send(bytes)
         outgoing.reuse(consume bytes, upTo: Self.keptBytesMax)
     }
 

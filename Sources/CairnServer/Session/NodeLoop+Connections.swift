@@ -54,7 +54,7 @@ extension NodeLoop {
     private func end(_ connection: ClientConnection) {
         connection.isEnding = true
         connection.adjustReading()
-        if !connection.isAnswering, connection.waiting.isEmpty { finish(connection) }
+        if !connection.isAnswering, connection.waiting.isEmpty { connection.finish() }
     }
 
     /// Takes no more requests, and waits about a second at most until the answers to those under way have left.
@@ -81,14 +81,7 @@ extension NodeLoop {
         while connection.dequeue() != nil {}
         connection.incoming = nil
         connection.isEnding = true
-        finish(connection)
-    }
-
-    /// Lets the client go once it has taken its answers.
-    private func finish(_ connection: ClientConnection) {
-        connection.flush()
-        let channel = connection.channel
-        channel.writeAndFlush(ByteBuffer()).whenComplete { _ in channel.close(promise: nil) }
+        connection.finish()
     }
 
     /// Begins the messages that wait, one after the other, until one of them has to wait itself.
@@ -110,7 +103,7 @@ extension NodeLoop {
         claimRoomForIncoming(on: connection)
         guard !connection.isAnswering, connection.waiting.isEmpty else { return }
         if exchange(&connection.isDraining, with: false) { shared.connectionCount.endDraining() }
-        if connection.isEnding { finish(connection) }
+        if connection.isEnding { connection.finish() }
     }
 
     func proceedInNextTurn(on connection: ClientConnection, in lane: Lane = .pipelined) {
@@ -270,7 +263,7 @@ extension NodeLoop {
     /// worth one: a client that waited for the end would have nothing to do, and nothing to ask, meanwhile.
     func write(_ bytes: [UInt8], to connection: ClientConnection) {
         guard bytes.count <= LargeMessages.byteCount else {
-            return write(ClientConnection.pieces(of: [bytes[...]]), to: connection)
+            return write(LongAnswers.pieces(of: [bytes[...]]), to: connection)
         }
         sessions.traffic.bytesOut += bytes.count
         let isFirst = connection.outgoing.readableBytes == 0
@@ -288,8 +281,9 @@ extension NodeLoop {
     /// Writes a long answer, which is in pieces already.
     func write(_ pieces: [ByteBuffer], to connection: ClientConnection) {
         sessions.traffic.bytesOut += pieces.reduce(0) { $0 + $1.readableBytes }
-        connection.send(pieces)
-        if !connection.isWritable { noteUnsent(of: connection) }
+        let id = connection.id
+        connection.send(pieces, in: clock.turns) { [self] in writabilityChanged(on: id) }
+        writabilityChanged(on: id)
     }
 
     /// All that could be read of a client for now has been taken in: sends what there is for it so far.

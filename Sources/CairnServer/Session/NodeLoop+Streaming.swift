@@ -37,7 +37,7 @@ extension NodeLoop {
                 if sessions.connections[connection.id] == nil { break }
                 let pieces = await LargeMessages.apart {
                     [envelope = request.envelope, reply, responseTo, isMoreToCome = next != nil] in
-                    ClientConnection.pieces(
+                    LongAnswers.pieces(
                         of: envelope.encodeInParts(
                             reply, appendix: appendix, requestID: number, responseTo: responseTo,
                             isMoreToCome: isMoreToCome))

@@ -149,7 +149,11 @@ extension NodeLoop {
     private func measure(_ connection: ClientConnection) {
         let isHeld = !connection.isClosed && !connection.isWritable
         // A channel that has just been closed holds nothing.
-        let bytes = isHeld ? (try? connection.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0 : 0
+        var bytes = isHeld ? (try? connection.channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0 : 0
+        if isHeld, let longAnswers = connection.longAnswers {
+            bytes += longAnswers.byteCount
+            if longAnswers.waitsForTurn { connection.unsent.tookAt = .now() }
+        }
         let former = connection.unsent.bytes
         guard bytes != former else { return }
         if bytes < former || former == 0 { connection.unsent.tookAt = .now() }

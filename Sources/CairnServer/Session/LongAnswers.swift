@@ -1,0 +1,64 @@
+import DequeModule
+import NIOCore
+
+/// Hands the long answers of one client to its channel a piece at a time, in turn with the loop's other work.
+///
+/// Given a whole answer, TLS encrypts it in one go, and the socket of a quick client takes megabytes in one call. With
+/// many such clients, everybody else would wait for all of that in each turn.
+final class LongAnswers {
+    static let pieceBytes = 256 << 10
+
+    private let channel: any Channel
+    private let turns: LoopTurns
+    private let onProgress: () -> Void
+    private var pieces: Deque<(bytes: ByteBuffer, promise: EventLoopPromise<Void>?)> = []
+    /// Of the pieces that the channel does not have yet.
+    private(set) var byteCount = 0
+    /// Whether it is the loop, and not the client, for which the next piece waits.
+    private(set) var waitsForTurn = false
+
+    var isEmpty: Bool { pieces.isEmpty }
+
+    /// Begins in the next turn, and serves until it ``isEmpty``.
+    ///
+    /// - Parameter onProgress: called whenever the channel has been given more.
+    init(for channel: any Channel, _ turns: LoopTurns, onProgress: @escaping () -> Void) {
+        (self.channel, self.turns, self.onProgress) = (channel, turns, onProgress)
+        waitForTurn()
+    }
+
+    /// Copies an answer. Each piece's memory is free as soon as it is sent.
+    static func pieces(of parts: [ArraySlice<UInt8>]) -> [ByteBuffer] {
+        parts.flatMap { part in
+            stride(from: part.startIndex, to: part.endIndex, by: pieceBytes).map { start in
+                ByteBuffer(bytes: part[start..<min(start + pieceBytes, part.endIndex)])
+            }
+        }
+    }
+
+    func append(_ bytes: ByteBuffer, promise: EventLoopPromise<Void>? = nil) {
+        pieces.append((bytes, promise))
+        byteCount += bytes.readableBytes
+    }
+
+    private func waitForTurn() {
+        waitsForTurn = true
+        turns.afterOthers(handOver)
+    }
+
+    private func handOver() {
+        waitsForTurn = false
+        // A closed channel refuses all the rest at no cost.
+        var room = channel.isActive ? Self.pieceBytes : .max
+        var written: EventLoopFuture<Void>?
+        while room > 0, let (bytes, promise) = pieces.popFirst() {
+            room -= bytes.readableBytes
+            byteCount -= bytes.readableBytes
+            written = channel.write(bytes)
+            written?.cascade(to: promise)
+        }
+        if !isEmpty { written?.assumeIsolated().whenComplete { [self] _ in waitForTurn() } }
+        channel.flush()
+        onProgress()
+    }
+}
