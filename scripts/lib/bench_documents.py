@@ -32,8 +32,9 @@ LOADERS = 4
 # How long one system is asked before it is the next one's turn, at first and when it counts.
 WARM_UP_SECONDS = 4
 TURN_SECONDS = 1
-# How long a scan is repeated.
-SCAN_SECONDS = 2
+# How long a scan is repeated in a turn, and the turns of a round.
+SCAN_SECONDS = 0.4
+SCAN_TURNS = 5
 # Callers of Cairn share so many of its clients, as the tasks of a program do. PostgreSQL's protocol has a connection for each.
 SHARED_CONNECTIONS = 4
 # Rows that no index helps with, for the scan: small documents, as many as make a scan last.
@@ -301,11 +302,14 @@ def main():
             note(f"{question.name}, {question.clients} client{'s' if question.clients > 1 else ''}", "op/s", system,
                  *rates[system])
 
-    def scan(system):
-        system.load("small", small, [])
-        system.settle()
-        note("filter that no index helps", "documents/s", system, system.scan(SMALL))
-        system.drop("small")
+    def scan(systems):
+        for system in systems:
+            system.load("small", small, [])
+            system.settle()
+        rates = [[system.scan(SMALL) for system in systems] for _ in range(SCAN_TURNS)]
+        for system, own in zip(systems, zip(*rates, strict=True), strict=True):
+            note("filter that no index helps", "documents/s", system, *own)
+            system.drop("small")
 
     systems = list(dict.fromkeys([spread, peers[spread], whole, peers[whole]]))
     stolen = StolenTime()
@@ -333,8 +337,7 @@ def main():
                 system.drop("flights")
             for system in started:
                 system.flush()
-            for system in systems:
-                scan(system)
+            scan(systems)
     finally:
         for system in started:
             system.stop()

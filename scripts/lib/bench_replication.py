@@ -14,6 +14,7 @@ import time
 
 from peers import VALUE_BYTES, Cairn, Etcd, bytes_written, cpu_seconds, settled_bytes_written
 from report import geomean, machine, print_json, print_table
+from turns import run_in_turns
 from verdict import print_verdicts
 
 # What is measured, and by how many clients. Cairn's documents are in one Raft group, as all of etcd's are, and requests are sent
@@ -33,16 +34,32 @@ FIGURES = {
 }
 
 
+def load_options(workload):
+    # The documents to read are there from the first load on; later ones find them and begin at once.
+    in_one_group = not workload.endswith(SPREAD)
+    return {"keep": True, "one_group": in_one_group, "bare": in_one_group}
+
+
+def operation(workload):
+    return "read" if workload.startswith("read") else "insert"
+
+
+def measure_in_turns(builds, workload, clients, connections, seconds):
+    """As `measure`, for each build. Without latencies: those would include the other build's turns."""
+    spent = [cpu_seconds(build.pids) for build in builds]
+    loads = [build.load(operation(workload), clients, seconds * len(builds), connections, **load_options(workload))
+             for build in builds]
+    outcomes = map(Cairn.outcome, run_in_turns(loads))
+    return [({"throughput": done.rate * len(builds),
+              "processor time per operation": (cpu_seconds(build.pids) - before) / done.operations * 1e6},
+             done.operations) for build, before, done in zip(builds, spent, outcomes, strict=True)]
+
+
 def measure(system, workload, clients, connections, seconds):
     """One load: figures by name, and how many operations it was."""
-    if isinstance(system, Cairn):
-        # The documents to read are there from the first load on; later ones find them and begin at once.
-        in_one_group = not workload.endswith(SPREAD)
-        options = {"keep": True, "one_group": in_one_group, "bare": in_one_group}
-    else:
-        options = {}
+    options = load_options(workload) if isinstance(system, Cairn) else {}
     before = cpu_seconds(system.pids)
-    done = system.measure("read" if workload.startswith("read") else "insert", clients, seconds, connections, **options)
+    done = system.measure(operation(workload), clients, seconds, connections, **options)
     processor = cpu_seconds(system.pids) - before
     return {
         "throughput": done.rate, "p50": done.p50, "p99": done.p99,
@@ -93,14 +110,21 @@ def main():
                     print(f"{done}/{total} {system.name}, {clients} clients with {connections} connections, {workload}: "
                           f"{figures['throughput']:,.0f} op/s", file=sys.stderr)
                 suits[system.name, workload, clients] = max(rates, key=rates.get)
+            if given.before:
+                suits["cairn", workload, clients] = suits[peer.name, workload, clients]
         for round_number in range(rounds):
             for workload, clients in LOADS:
                 # Whoever comes second finds what the first one left to the disk, so they take turns.
-                for system in systems if round_number % 2 == 0 else reversed(systems):
+                order = systems if round_number % 2 == 0 else systems[::-1]
+                in_turns = [({}, 0)] * len(order)
+                if given.before:
+                    in_turns = measure_in_turns(order, workload, clients, suits[peer.name, workload, clients], seconds)
+                for system, (steadier, further) in zip(order, in_turns, strict=True):
                     connections = suits[system.name, workload, clients]
                     figures, operations = measure(system, workload, clients, connections, seconds)
+                    figures |= steadier
                     if workload.startswith("write"):
-                        user[system.name] += operations * VALUE_BYTES
+                        user[system.name] += (operations + further) * VALUE_BYTES
                     for name, value in figures.items():
                         found.setdefault((workload, clients, name), {}).setdefault(system.name, []).append(value)
                     done += 1
@@ -134,6 +158,7 @@ def main():
                  "highest": round(theirs / ours, 3)})
     if given.before:
         print("\nBeside another build of Cairn, which takes etcd's place in what follows.")
+        print("Both have the connections that suit that one. Throughput and processor time are from short turns.")
     print(f"\n{machine()}; three nodes each on one disk; medians of {rounds} rounds of {seconds} s in alternation; values of")
     print("1 KiB, each on a majority's disks, Cairn's in one Raft group like all of etcd's unless the row says otherwise. The loads")
     print("(cairn bench, h2load) share the processors and send each request once, to the leader; where documents are spread, Cairn's")

@@ -11,10 +11,13 @@ import subprocess
 import sys
 
 from report import geomean, machine, print_json, print_table
+from turns import run_in_turns
 from verdict import print_verdicts
 
 WRITE_RATE = 10_000_000
 KEY_BYTES = 16
+# The shortest workloads last some tens of milliseconds.
+TURN_SECONDS = 0.007
 # What one process does after another, each on the directory that the one before left, or on a new one.
 STEPS = (
     ("fresh", ("fillseq", "settle"), 1),
@@ -33,11 +36,11 @@ class Cairn:
         self.name = name
         self.program = program or os.environ["CAIRN_STORAGE_BENCH"]
 
-    def command(self, folder, size, workloads, threads, operations):
+    def command(self, folder, size, workloads, threads, operations, write_rate=WRITE_RATE):
         extra = ["--encrypted"] if self.encrypted else []
         return [self.program, "--directory", folder, "--workloads", ",".join(workloads), "--keys", size.keys,
                 "--value-bytes", size.value_bytes, "--threads", threads, "--operations", operations,
-                "--write-rate", WRITE_RATE, *extra]
+                "--write-rate", write_rate, *extra]
 
     def rates(self, output):
         rows = [json.loads(line) for line in output.splitlines()]
@@ -91,19 +94,41 @@ def folder_bytes(folder):
     return sum(path.stat().st_blocks * 512 for path in folder.rglob("*") if path.is_file())
 
 
+def steps(folders, size, syncs):
+    """Each step's workloads, threads and operations, with the folders as it needs them."""
+    for kind, workloads, threads in STEPS:
+        for folder in folders if kind == "fresh" else ():
+            shutil.rmtree(folder, ignore_errors=True)
+            folder.mkdir(parents=True)
+        yield workloads, threads, syncs if "fillsync" in workloads else size.keys
+
+
+def speeds(engine, output, threads):
+    return {f"{name}, {threads} threads" if name == "fillsync" else name: rate
+            for name, rate in engine.rates(output).items()}
+
+
+def ratios_in_turns(builds, folder, size, syncs):
+    """One pass of two builds at once: the first one's speeds over the second one's, by row."""
+    ratios = {}
+    folders = [folder / build.name for build in builds]
+    for workloads, threads, operations in steps(folders, size, syncs):
+        # A build's clock goes on in the other one's turns.
+        commands = [list(map(str, build.command(own, size, workloads, threads, operations, WRITE_RATE // 2)))
+                    for build, own in zip(builds, folders, strict=True)]
+        ours, theirs = (speeds(builds[0], output, threads) for output in run_in_turns(commands, TURN_SECONDS))
+        ratios |= {row: ours[row] / theirs[row] for row in ours}
+    return ratios
+
+
 def measure(engine, folder, size, syncs):
     """One pass over all steps: figures by row."""
     figures = {}
     peak = 0
-    for kind, workloads, threads in STEPS:
-        if kind == "fresh":
-            shutil.rmtree(folder, ignore_errors=True)
-            folder.mkdir(parents=True)
-        operations = syncs if "fillsync" in workloads else size.keys
+    for workloads, threads, operations in steps([folder], size, syncs):
         output, memory, written = run(engine.command(folder, size, workloads, threads, operations), dict(os.environ))
         peak = max(peak, memory)
-        for name, rate in engine.rates(output).items():
-            figures[f"{name}, {threads} threads" if name == "fillsync" else name] = rate
+        figures |= speeds(engine, output, threads)
         if workloads[0] in ("fillrandom", "overwrite"):
             user = size.keys * (KEY_BYTES + size.value_bytes)
             figures[f"{workloads[0]}: bytes written per byte"] = written / user
@@ -134,7 +159,7 @@ def main():
     folder = pathlib.Path(os.environ.get("CAIRN_BENCH_DIR", arguments.root / ".cairn-bench"))
     peer = Cairn(name="before", program=arguments.before.resolve()) if arguments.before else RocksDB()
     engines = {"cairn": Cairn(), "peer": peer, "encrypted": Cairn(encrypted=True)}
-    results = {}
+    results, in_turns = {}, {}
     done, total = 0, rounds * len(sizes) * len(engines)
     try:
         for round_number in range(rounds):
@@ -147,6 +172,9 @@ def main():
                     for row, value in figures.items():
                         results.setdefault((size.name, row), {}).setdefault(name, []).append(value)
                     done += 1
+                if arguments.before:
+                    for row, ratio in ratios_in_turns([engines["cairn"], peer], folder, size, syncs).items():
+                        in_turns.setdefault(f"{size.name}: {row}", []).append(ratio)
     finally:
         shutil.rmtree(folder, ignore_errors=True)
         if sys.stderr.isatty():
@@ -169,12 +197,12 @@ def main():
          text(row, found["encrypted"]), f"{found['encryptedRatio']:.2f}")
         for (size, row), found in zip(results, rows)]
     print_table(table, words=3)
-    speeds = [row["ratio"] for row in rows if row["unit"] == "op/s"]
-    mean = geomean(speeds)
+    mean = geomean([row["ratio"] for row in rows if row["unit"] == "op/s"])
     print(f"\ngeometric mean of the speeds {mean:.2f}, lowest ratio {min(row['ratio'] for row in rows):.2f}, "
           f"encryption's lowest {min(row['encryptedRatio'] for row in rows):.2f}\n")
     if arguments.before:
-        print_verdicts(pairs)
+        print("The speeds that follow are of further passes, in which the two builds took short turns.")
+        print_verdicts(pairs | in_turns)
     print_json("storage", rows, mean)
 
 

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 TURN_SECONDS = 0.031
 
 
-def run_in_turns(commands: Sequence[Sequence[str]]) -> list[str]:
+def run_in_turns(commands: Sequence[Sequence[str]], turn_seconds: float = TURN_SECONDS) -> list[str]:
     """What each command printed. One runs while the others are stopped; the turns of one that has ended stay empty."""
     with contextlib.ExitStack() as stack:
         outputs = [stack.enter_context(tempfile.TemporaryFile("w+")) for _ in commands]
@@ -31,7 +31,7 @@ def run_in_turns(commands: Sequence[Sequence[str]]) -> list[str]:
         for process in itertools.cycle(processes):
             if all(other.poll() is not None for other in processes):
                 break
-            turn_ends += TURN_SECONDS
+            turn_ends += turn_seconds
             process.send_signal(signal.SIGCONT)
             time.sleep(max(0, turn_ends - time.monotonic()))
             process.send_signal(signal.SIGSTOP)
