@@ -174,6 +174,19 @@ import Testing
         #expect(try group.find([:]) == [["_id": 9_999]])
     }
 
+    @Test func F01_statementsMayJumpBetweenFewPartsButNotLieInThousands() throws {
+        let group = try TestGroup()
+        func executed(of ids: [Int32]) throws -> [Int32] {
+            let reply = try group.run(group.request(.checkExecuted, [:], [], session: .test(1, 10), statements: ids))
+            return ExecutedReply(reply.body).statements.map(\.id)
+        }
+        try group.start()
+        try group.run(group.request(.insert, ["part": 5], [["_id": 1]], session: .test(1, 10), statements: [5_007]))
+        #expect(try executed(of: (0..<5_000).flatMap { [10_000 + $0, 5_000 + $0] }) == [5_007])
+        let refusal = #expect(throws: (any Error).self) { try executed(of: (0..<5_000).map { $0 * 5_000 }) }
+        #expect(String(describing: refusal).contains("too far apart"))
+    }
+
     @Test func C11_aCopyAnswersForTheSessionsOfItsOriginal() throws {
         let original = try TestGroup()
         try original.start()

@@ -38,12 +38,16 @@ extension Evaluator {
         return SessionRecord(transactionNumber: stamp.transactionNumber, milliseconds: now)
     }
 
+    /// Parts that one request may have to look up, in one go. The largest command has 20, unless its client has chosen
+    /// the numbers of its statements.
+    static let otherPartsMax = 2_500
+
     /// Adds what another try did with the request's statements under other parts, and makes sure that a part of an old
     /// write is not taken for a new one. A router that knows no parts, or has not heard of their level, sends all
     /// under the first.
     ///
     /// - Parameter copy: a collection whose adopted records count, too.
-    /// - Throws: ``QueryError`` 225 (TransactionTooOld).
+    /// - Throws: ``QueryError`` 225 (TransactionTooOld); 72 (InvalidOptions) beyond ``otherPartsMax``.
     func withOtherParts(
         _ record: SessionRecord, of request: GroupRequest, _ stamp: SessionStamp, _ session: SessionID,
         adoptedBy copy: CollectionID?
@@ -66,7 +70,13 @@ extension Evaluator {
         if session != SessionID(stamp) {
             try add(rest, under: 0)
         } else if request.operation == .insert || request.operation == .checkExecuted {
+            if zip(rest, rest.dropFirst()).contains(where: >) { rest.sort() }
+            var partsLeft = Self.otherPartsMax
             while let part = rest.first.map(GroupRequest.part(ofInsertion:)) {
+                partsLeft -= 1
+                guard partsLeft >= 0 else {
+                    throw QueryError(.invalidOptions, "'stmtIds' are too far apart; number the statements from 0 on")
+                }
                 let members = rest.prefix { GroupRequest.part(ofInsertion: $0) == part }
                 rest = rest[members.endIndex...]
                 if part > 0 { try add(members, under: part) }
