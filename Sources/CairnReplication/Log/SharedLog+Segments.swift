@@ -75,10 +75,17 @@ extension SharedLog {
                 }
                 return oldest
             }
-            guard let oldest else { return }
+            guard let oldest else {
+                state.reclaimsSince = nil
+                return
+            }
+            let since = state.reclaimsSince ?? current
+            state.reclaimsSince = since
+            let isInTime = current <= since + 1
+            let bytesMax = min(options.bytesCopiedAtOnce, isInTime ? options.bytesCopiedAtOnceInTime : .max)
             do throws(SharedLogError) {
                 if !options.defects.contains(.giveUpSegmentInUse),
-                    try !copyForward(from: oldest, &state, bytesMax: options.bytesCopiedAtOnce)
+                    try !copyForward(from: oldest, &state, bytesMax: bytesMax)
                 {
                     break
                 }

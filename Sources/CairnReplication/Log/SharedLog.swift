@@ -41,6 +41,8 @@ public final class SharedLog: Sendable {
         /// What the directory must learn once the staged records are written.
         var updates: [Update] = []
         var mayReclaim = false
+        /// The segment that was written to when there began to be old ones to give up; nil while there are none.
+        var reclaimsSince: UInt32?
         /// Where the segment ended when it was last marked (``SharedLog/markSynced()``).
         var marked: UInt64 = 0
         /// After this nothing more is written.

@@ -121,6 +121,7 @@ final class NodeStorage: Sendable {
         logOptions.spaceReserveBytes = UInt64(configuration.spaceReserveBytes)
         logOptions.segmentsReclaimedAtOnce = 1
         logOptions.bytesCopiedAtOnce = 2 << 20
+        logOptions.bytesCopiedAtOnceInTime = 256 << 10
         logOptions.defects = configuration.defects
         let log = try SharedLog.open(directory: "\(directory)/raft", fileSystem: fileSystem, options: logOptions)
         try ReplicaFolders(in: "\(directory)/groups", fileSystem).finishLeaving(log)

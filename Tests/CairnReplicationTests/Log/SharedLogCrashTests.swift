@@ -12,6 +12,7 @@ import Testing
         // As a node has it: the rest goes between two writes.
         options.segmentsReclaimedAtOnce = 1
         options.bytesCopiedAtOnce = 16 << 10
+        options.bytesCopiedAtOnceInTime = 8 << 10
         return try SharedLog.open(directory: "raft", fileSystem: disk, options: options)
     }
 

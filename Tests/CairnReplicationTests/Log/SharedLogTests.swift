@@ -345,6 +345,22 @@ import Testing
         #expect(try all(open().open(GroupID(1))) == entries(1...12, term: 1, size: 4))
     }
 
+    @Test(arguments: [false, true]) func F02_anOldSegmentIsCopiedSlowlyUnlessTheLogGrows(grows: Bool) throws {
+        var options = LogWorkload.options()
+        options.bytesCopiedAtOnceInTime = SharedLog.bytesOfRead
+        let log = try open(options)
+        let (idle, busy) = (log.open(GroupID(1)), log.open(GroupID(2)))
+        try commit(log, idle) { idle.append(entries(1...12, term: 1, size: 4), to: &$0) }
+        try commit(log, busy) { busy.append(entries(1...40, term: 1, size: 700), to: &$0) }
+        try commit(log, busy) { busy.purge(through: LogIndex(39), in: &$0) }
+        if grows { try commit(log, busy) { busy.append(entries(41...50, term: 1, size: 700), to: &$0) } }
+        var steps = 0
+        while steps < 100, log.reclaimMore() { steps += 1 }
+        #expect((grows ? 0...0 : 6...12).contains(steps) && log.statistics.segments < 15)
+        disk.killProcess()
+        #expect(try all(open().open(GroupID(1))) == entries(1...12, term: 1, size: 4))
+    }
+
     @Test func purgedEntriesAreCompactedAndTermsBeforeThemKnown() throws {
         let log = try open()
         let group = log.open(GroupID(1))
