@@ -60,10 +60,10 @@ extension DataGroup {
         // A pause is not made longer, or writes that keep coming would starve those that wait.
         guard !isPausing else { return }
         guard !waiting.request.isForCopy else { return }
-        let groups = groupCount(of: waiting)
-        guard let end = largeWritePace.pause(afterShareFrom: began, to: ended, bytes: bytes, groups: groups),
-            end > ended
-        else { return }
+        let end = largeWritePace.pause(
+            afterShareFrom: began, to: ended, bytes: bytes, groups: groupCount(of: waiting),
+            isFlushing: database.engine.isFlushing)
+        guard let end, end > ended else { return }
         isPausing = true
         beginPause(of: end - ended, atLatest: ended &+ LargeWritePace.pauseNanosecondsMax)
     }

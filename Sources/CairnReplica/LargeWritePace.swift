@@ -79,11 +79,15 @@ public final class LargeWritePace {
     /// When a group may go on after a share; nil for at once. Pauses follow each other, so that groups take turns.
     ///
     /// - Parameter groups: of the collection. They do their shares side by side, and this node follows them, too.
-    func pause(afterShareFrom began: UInt64, to ended: UInt64, bytes: Int, groups: Int) -> UInt64? {
+    func pause(
+        afterShareFrom began: UInt64, to ended: UInt64, bytes: Int, groups: Int, isFlushing: Bool = false
+    ) -> UInt64? {
         guard hasBystander(at: ended, groups: groups) else { return nil }
         // A share that took longer has waited for the processor, or has the bytes to show for it.
         let work = min(ended &- began, Self.shareNanoseconds)
-        let pause = work &* UInt64(min(groups, Self.groupsMax)) &+ UInt64(bytes) &* Self.byteNanoseconds
+        // All replicas flush at once, and the faster the next memtable fills, the more of the processors they take.
+        let factor = isFlushing ? Self.groupsMax : min(groups, Self.groupsMax)
+        let pause = work &* UInt64(factor) &+ UInt64(bytes) &* Self.byteNanoseconds
         return queue(pause, from: ended)
     }
 

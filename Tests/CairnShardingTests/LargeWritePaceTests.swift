@@ -86,6 +86,16 @@ import Testing
         #expect(answers.last == 400)
     }
 
+    @Test(arguments: [(1, false, 1), (1, true, 5), (6, false, 5), (6, true, 5)] as [(Int, Bool, UInt64)])
+    func F05_aPauseIsLongerDuringAFlush(groups: Int, isFlushing: Bool, shares: UInt64) {
+        let pace = LargeWritePace()
+        pace.underWay = 1
+        pace.note(GroupRequest(.find, collection: descriptor.id, epoch: 1), to: GroupID(1), clock)
+        let now = clock.nanoseconds
+        let end = pace.pause(afterShareFrom: now - 1_000, to: now, bytes: 0, groups: groups, isFlushing: isFlushing)
+        #expect(end == now + shares * 1_000)
+    }
+
     @Test(arguments: [3, 100]) func F01_aLargeWritePausesForAnotherLeadersEntryOfFewKeys(writes: Int) throws {
         let pace = group.replica.largeWritePace
         insert(0..<400)
