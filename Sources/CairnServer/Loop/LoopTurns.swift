@@ -36,6 +36,7 @@ final class LoopTurns {
     /// With so many steps in the backlog no more are put off: the loop is slow to read its sockets instead.
     private static let backlogMax = 100_000
     var herdWatch = HerdWatch()
+    var piecePace = PiecePace()
     var pressure = LoopPressure()
     /// Whether somebody tells this object of the ends of turns; without, it has to guess.
     private var isObserved = false
@@ -111,6 +112,16 @@ final class LoopTurns {
         turns.forNextTurn.append(work)
         turns.schedule()
     }
+
+    /// Runs `work` when the calling loop may send the next piece of a long answer; see ``PiecePace``.
+    static func paceAnswer(of readyAt: UInt64, _ work: @escaping () -> Void) {
+        guard let turns = unsafe ofThread.currentValue else { return work() }
+        let pause = turns.piecePace.pause(forAnswerOf: readyAt, now: LoopClock.monotonicNanoseconds)
+        guard pause > 0 else { return work() }
+        turns.eventLoop.assumeIsolated().scheduleTask(in: .nanoseconds(Int64(pause)), work)
+    }
+
+    static func noteShortAnswerHere() { unsafe ofThread.currentValue?.piecePace.noteShortAnswer() }
 
     /// Runs a step of a new connection's handshake on the calling loop: at once, unless the turn has had its share.
     ///

@@ -11,6 +11,7 @@ final class LongAnswers {
     private let channel: any Channel
     private let turns: LoopTurns
     private let onProgress: () -> Void
+    private let readyAt = LoopClock.monotonicNanoseconds
     private var pieces: Deque<(bytes: ByteBuffer, promise: EventLoopPromise<Void>?)> = []
     /// Of the pieces that the channel does not have yet.
     private(set) var byteCount = 0
@@ -43,7 +44,7 @@ final class LongAnswers {
 
     private func waitForTurn() {
         waitsForTurn = true
-        turns.afterOthers(handOver)
+        LoopTurns.paceAnswer(of: readyAt) { [self] in turns.afterOthers(handOver) }
     }
 
     private func handOver() {

@@ -168,6 +168,7 @@ private final class IncomingPeer {
         guard answer.byteCount <= LargeMessages.byteCount else {
             return longAnswers.send(number) { answer.encoded() }
         }
+        if longAnswers.isSending { LoopTurns.noteShortAnswerHere() }
         let reply = answer.encoded()
         let isFirst = outgoing.readableBytes == 0
         LinkFrame.append(kind: .response, call: number, payload: reply, to: &outgoing)

@@ -1,0 +1,32 @@
+/// When one loop may send the next piece of a long answer, to a client or to a peer.
+///
+/// Pieces keep turns short, but at full speed the copies before and behind them take all processors, and short answers
+/// wait behind megabytes in a peer's socket. So beside short answers, all long ones together keep to a rate.
+struct PiecePace {
+    /// With pieces of 256 KiB that is 250 MiB a second.
+    static let pieceNanoseconds: UInt64 = 1_000_000
+    /// So many pieces go without a pause after a lull: one answer of 16 MiB.
+    static let burst: UInt64 = 64
+    /// For so long after a short answer the next one is expected.
+    static let bystanderNanoseconds: UInt64 = 100_000_000
+    /// An answer of this age goes at full speed: its request has a deadline.
+    static let patienceNanoseconds: UInt64 = 5_000_000_000
+
+    private var hasSentShortAnswer = false
+    private var bystanderUntil: UInt64 = 0
+    /// When the pieces so far would have left at the rate.
+    private var paidAt: UInt64 = 0
+
+    /// Reads no clock, since every request comes here.
+    mutating func noteShortAnswer() { hasSentShortAnswer = true }
+
+    /// For how many nanoseconds the next piece of an answer waits.
+    ///
+    /// - Parameter readyAt: when the answer was there to be sent.
+    mutating func pause(forAnswerOf readyAt: UInt64, now: UInt64) -> UInt64 {
+        if exchange(&hasSentShortAnswer, with: false) { bystanderUntil = now + Self.bystanderNanoseconds }
+        guard now < bystanderUntil, now < readyAt + Self.patienceNanoseconds else { return 0 }
+        paidAt = max(paidAt, now) + Self.pieceNanoseconds
+        return paidAt - min(paidAt, now + Self.burst * Self.pieceNanoseconds)
+    }
+}

@@ -1,0 +1,31 @@
+import Testing
+
+@testable import CairnServer
+
+@Suite struct PiecePaceTests {
+    private static let start: UInt64 = 60_000_000_000
+
+    /// How long the pauses of one answer are in all, while a short answer comes before each of its first pieces.
+    private func pauses(ofPieces count: UInt64, shortAnswers: UInt64) -> UInt64 {
+        var (pace, now) = (PiecePace(), Self.start)
+        for piece in 0..<count {
+            if piece < shortAnswers { pace.noteShortAnswer() }
+            now += pace.pause(forAnswerOf: Self.start, now: now)
+        }
+        return now - Self.start
+    }
+
+    @Test func F09_aloneLongAnswersNeverPause() {
+        #expect(pauses(ofPieces: 10_000, shortAnswers: 0) == 0)
+    }
+
+    @Test func F09_besideShortAnswersTheyKeepToARateAfterTheFirstPieces() {
+        #expect(pauses(ofPieces: PiecePace.burst, shortAnswers: .max) == 0)
+        #expect(pauses(ofPieces: PiecePace.burst + 500, shortAnswers: .max) == 500 * PiecePace.pieceNanoseconds)
+    }
+
+    @Test func F09_thePausesEndWithTheShortAnswersOrWhenTheLongOneIsOld() {
+        #expect(pauses(ofPieces: 10_000, shortAnswers: 1) == PiecePace.bystanderNanoseconds)
+        #expect(pauses(ofPieces: 100_000, shortAnswers: .max) == PiecePace.patienceNanoseconds)
+    }
+}
