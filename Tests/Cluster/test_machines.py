@@ -2,8 +2,10 @@
 
 import os
 import pathlib
+import signal
 import socket
 import subprocess
+import time
 
 import pytest
 from conftest import ROOT, Cluster, free_base_port
@@ -94,6 +96,29 @@ def test_cluster_up_does_not_take_another_cluster_for_its_own(shared_cluster):
     finally:
         second.remove()
     assert f"status {shared_cluster.addresses[0]}" in shared_cluster.run("up")
+
+
+def test_ctrl_c_ends_cluster_up_before_the_other_nodes_start(tmp_path):
+    cluster, slow, started = Cluster(), tmp_path / "cairn", tmp_path / "started"
+    slow.write_text(f"""#!/bin/sh
+[ "$1" != serve ] || {{ echo node >>'{started}'; sleep 2; }}
+exec '{cluster.environment["CAIRN_BINARY"]}' "$@"
+""")
+    slow.chmod(0o755)
+    # Tests that run in the background have inherited that SIGINT is ignored.
+    words = ["env", "--default-signal=INT", f"CAIRN_BINARY={slow}", ROOT / "scripts/cluster", "up"]
+    try:
+        with subprocess.Popen(words, env=cluster.environment, stdout=subprocess.PIPE, start_new_session=True) as up:
+            while not (started.exists() and pathlib.Path(cluster.directory, "node-1/pid").exists()):
+                assert up.poll() is None
+                time.sleep(0.05)
+            os.killpg(up.pid, signal.SIGINT)
+            up.communicate(timeout=60)
+        # Only a node that is up is known to `remove`.
+        cluster.node(1).admin.command("ping")
+        assert (up.returncode, started.read_text()) == (130, "node\n")
+    finally:
+        cluster.remove()
 
 
 def test_a_router_ends_cleanly_on_sigterm(shared_cluster, db):
