@@ -18,6 +18,7 @@ import pathlib
 import random
 import re
 import select
+import signal
 import socket
 import statistics
 import struct
@@ -934,6 +935,28 @@ def test_F02_large_documents_whose_leader_is_killed_arrive_whole(beside, db):
     assert [db.large.find_one(n) == document for n, document in enumerate(documents)] == [True] * len(documents)
     beside.cluster.run("start", victim)
     beside.cluster.wait_for_leaders()
+
+
+def test_F01_a_long_insertion_whose_leader_is_killed_between_its_parts_happens_once(beside, db):
+    documents = db.create_collection("documents", placement="spread")
+    victim = beside.cluster.wait_for_leaders()[1]
+    pid = int(beside.processes()[victim - 1].name)
+    beside.is_settled = False
+    with ThreadPoolExecutor(1) as pool:
+        # A statement that is carried out twice fails as a duplicate.
+        done = pool.submit(documents.insert_many, [{"_id": n} for n in range(100_000)], ordered=False)
+        while (stored := documents.estimated_document_count()) < 10_000 and not done.done():
+            time.sleep(0.002)
+        # The script would take longer than the rest of the insertion.
+        os.kill(pid, signal.SIGSTOP)
+        beside.cluster.run("kill", victim)
+        try:
+            done.result()
+        finally:
+            beside.cluster.run("start", victim)
+            beside.cluster.wait_for_leaders()
+    assert documents.count_documents({"_id": {"$gte": 0}}) == 100_000
+    in_time(stored < 100_000, "the insertion was over before the kill")
 
 
 def test_F01_a_bulk_write_whose_leader_is_killed_happens_once(beside, db):
