@@ -118,7 +118,7 @@ public final class Node: Service {
         try? await peerListener.close()
         for loop in loops { await loop.closeGroups() }
         // What computes for long there was interrupted, with the commands of this node's clients and with its groups.
-        try? await shared.longQueryThreads.shutdownGracefully()
+        for pool in shared.threadPools { try? await pool.shutdownGracefully() }
         await storage.close()
         await shared.audit?.close()
         try await eventLoops.shutdownGracefully()

@@ -4,6 +4,7 @@ import CairnFiles
 import CairnQuery
 import CairnSharding
 import Logging
+import NIOCore
 import NIOPosix
 import Synchronization
 
@@ -38,6 +39,10 @@ final class NodeShared: Sendable {
     let longQueryHelpers: LongQueryHelpers
     /// Routers have their own: they only look at a query, and must not wait for groups that carry others out.
     let parsingOfRouters = ParsingRoom()
+    let longThreadsOfRouters = NIOThreadPool(numberOfThreads: 32)
+    /// For the routers' work on many statements and on large batches, some of which waits for a disk.
+    let boundedWorkThreads = NIOThreadPool(numberOfThreads: min(32, 2 * System.coreCount))
+    var threadPools: [NIOThreadPool] { [longQueryThreads, longThreadsOfRouters, boundedWorkThreads] }
     let parsingOfGroups = ParsingRoom()
     /// The data keys, once the folder is open; nil where data is in the clear.
     let dataKeys = Mutex<DataKeyUpkeep?>(nil)
@@ -53,7 +58,7 @@ final class NodeShared: Sendable {
         newestLayout = Mutex(layout)
         requestRoom = Mutex(RequestRoom(bytesMax: configuration.requestBytesMax))
         longQueryHelpers = LongQueryHelpers(longQueryThreads)
-        longQueryThreads.start()
+        for pool in threadPools { pool.start() }
     }
 
     /// What the owner should see to, for `cairn status` and the node's page.

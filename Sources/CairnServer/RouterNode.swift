@@ -93,7 +93,7 @@ public final class RouterNode: Service {
         try? await listener.close()
         await NodeLoop.letClientsGo(of: loops)
         for loop in loops { await loop.stop() }
-        try? await shared.longQueryThreads.shutdownGracefully()
+        for pool in shared.threadPools { try? await pool.shutdownGracefully() }
         try await group.shutdownGracefully()
     }
 

@@ -827,6 +827,35 @@ def test_F11_heavy_questions(beside, db):
         at_once(8, ask)
 
 
+@pytest.mark.parametrize("place", ["group", "router"])
+def test_F11_more_endless_queries_than_threads_keep_no_bulk_waiting(beside, db, place):
+    db.documents.insert_one({"n": 10_000})
+    endless = "$$value"
+    for _ in range(3):
+        endless = {"$reduce": {"input": {"$range": [0, "$n"]}, "initialValue": 0, "in": endless}}
+    question = {"find": "documents", "filter": {"$expr": endless}}
+    if place == "router":
+        pipeline = [{"$documents": [{"n": 10_000}]}, {"$project": {"n": endless}}]
+        question = {"aggregate": 1, "pipeline": pipeline, "cursor": {}}
+    home = int(beside.client.config.databases.find_one({"_id": "much"})["primary"][1:])
+    leader = beside.cluster.wait_for_leaders()[home]
+    bulk = beside.cluster.node(leader).much.bulk
+    with contextlib.ExitStack() as stack:
+        address = beside.cluster.addresses[leader - 1]
+        askers = [ask_without_reading(address, {**question, "maxTimeMS": 30_000}) for _ in range(40)]
+        for asker in askers:
+            stack.callback(asker.close)
+        # They are tried on the threads for short queries first.
+        time.sleep(4)
+        bulk.insert_many([{"_id": n, "text": "x" * 1_000} for n in range(2_000)])
+        assert bulk.bulk_write([UpdateOne({"_id": n}, {"$set": {"v": 1}}) for n in range(1_200)]).matched_count == 1_200
+        assert len(bulk.find().to_list()) == 2_000
+        if place == "group":
+            # The router parses a filter of this length on another thread.
+            assert bulk.database.list_collection_names(filter={"name": {"$in": ["bulk"] * 10_000}}) == ["bulk"]
+        in_time(not select.select(askers, [], [], 0)[0], "the bulk has waited for the end of a query")
+
+
 def test_F12_the_day_after_a_bulk_load(beside, db):
     count = size(60_000, 5_000_000)
     fill(db.documents, count, text="x" * 500)

@@ -27,6 +27,11 @@ public protocol ReaderPool: AnyObject {
     func runLargeWrite<Outcome: Sendable>(
         _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void)
 
+    /// As ``runLong(_:then:)``, for work whose time is bounded by its bytes, such as to read statements or to copy a
+    /// batch: kept apart, so that it does not wait behind queries that may never end.
+    func runBounded<Outcome: Sendable>(
+        _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void)
+
     /// Whether the caller's loop has so much to read that the next query had better run here. To be asked once for each
     /// query.
     func takesOver() -> Bool
@@ -55,6 +60,12 @@ extension ReaderPool {
     }
 
     public func runLargeWrite<Outcome: Sendable>(
+        _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
+    ) {
+        runLong(work, then: completion)
+    }
+
+    public func runBounded<Outcome: Sendable>(
         _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
     ) {
         runLong(work, then: completion)

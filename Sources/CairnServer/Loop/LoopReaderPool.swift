@@ -13,6 +13,8 @@ final class LoopReaderPool: ReaderPool {
     private let lookupThreads: NIOThreadPool
     /// Those of `longThreads` where there are none.
     private let largeWriteThreads: NIOThreadPool
+    /// Likewise.
+    private let boundedWorkThreads: NIOThreadPool
     private let parsingRoom: ParsingRoom
     private let eventLoop: any EventLoop
     private let clock: LoopClock
@@ -28,12 +30,14 @@ final class LoopReaderPool: ReaderPool {
 
     init(
         threads: NIOThreadPool, longThreads: NIOThreadPool, lookupThreads: NIOThreadPool? = nil,
-        largeWriteThreads: NIOThreadPool? = nil, parsingRoom: ParsingRoom, eventLoop: any EventLoop, clock: LoopClock
+        largeWriteThreads: NIOThreadPool? = nil, boundedWorkThreads: NIOThreadPool? = nil, parsingRoom: ParsingRoom,
+        eventLoop: any EventLoop, clock: LoopClock
     ) {
         self.threads = threads
         self.longThreads = longThreads
         self.lookupThreads = lookupThreads ?? threads
         self.largeWriteThreads = largeWriteThreads ?? longThreads
+        self.boundedWorkThreads = boundedWorkThreads ?? longThreads
         self.parsingRoom = parsingRoom
         self.eventLoop = eventLoop
         self.clock = clock
@@ -115,6 +119,12 @@ final class LoopReaderPool: ReaderPool {
         _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
     ) {
         runYielding(work, on: largeWriteThreads, then: completion)
+    }
+
+    func runBounded<Outcome: Sendable>(
+        _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
+    ) {
+        runYielding(work, on: boundedWorkThreads, then: completion)
     }
 
     private func runYielding<Outcome: Sendable>(

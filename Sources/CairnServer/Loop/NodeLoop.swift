@@ -89,8 +89,9 @@ actor NodeLoop: LoopActor {
         clock.afterWork = { [unowned self] in assumeIsolated { $0.replicas.setNeedsFlush() } }
         // The router's short work is to copy long answers. Each thread holds one, so there are no more than cores.
         let workers = LoopReaderPool(
-            threads: LargeMessages.threads, longThreads: shared.longQueryThreads, parsingRoom: shared.parsingOfRouters,
-            eventLoop: eventLoop, clock: clock)
+            threads: LargeMessages.threads, longThreads: shared.longThreadsOfRouters,
+            boundedWorkThreads: shared.boundedWorkThreads, parsingRoom: shared.parsingOfRouters, eventLoop: eventLoop,
+            clock: clock)
         var options = RouterOptions()
         options.queryMemory = shared.queryMemory
         options.stageMemory = shared.stageMemory

@@ -6,10 +6,12 @@ import CairnQuery
 extension Router {
     /// Does something on another thread, until the deadline or the end of the command at most.
     ///
-    /// - Parameter byteCount: of the query that it parses, if any.
+    /// - Parameters:
+    ///   - byteCount: of the query that it parses, if any.
+    ///   - isBounded: whether it evaluates nothing of a client's, so that its time goes by its bytes.
     /// - Throws: what `work` throws; code 50 when it does not end in time, 11601 when the command is cancelled.
     func apart<Value: Sendable>(
-        parsing byteCount: Int = 0, _ context: CommandContext,
+        parsing byteCount: Int = 0, isBounded: Bool = false, _ context: CommandContext,
         _ work: @escaping @Sendable () throws(QueryError) -> Value
     ) async throws(QueryError) -> Value {
         let interruption = Interruption()
@@ -17,16 +19,16 @@ extension Router {
         let result = await withTaskCancellationHandler {
             guard let workers else { return Self.outcome(of: work, WorkMeter(interruption: interruption)) }
             let clock = workers.monotonicClock
+            let metered: @Sendable () -> Result<Value, QueryError> = {
+                let meter = WorkMeter(memory: memory, interruption: interruption) { clock() >= context.deadline }
+                return Self.outcome(of: work, meter)
+            }
             return await withCheckedContinuation { continuation in
-                workers.runLong(
-                    parsing: byteCount,
-                    {
-                        let meter = WorkMeter(memory: memory, interruption: interruption) {
-                            clock() >= context.deadline
-                        }
-                        return Self.outcome(of: work, meter)
-                    },
-                    then: { continuation.resume(returning: $0) })
+                if isBounded {
+                    workers.runBounded(metered) { continuation.resume(returning: $0) }
+                } else {
+                    workers.runLong(parsing: byteCount, metered) { continuation.resume(returning: $0) }
+                }
             }
         } onCancel: {
             interruption.raise()
@@ -46,7 +48,7 @@ extension Router {
         _ count: Int, _ context: CommandContext = .endless, _ work: @escaping @Sendable () throws(QueryError) -> Value
     ) async throws(QueryError) -> Value {
         guard count > Int(GroupRequest.statementsOfPart) else { return try work() }
-        return try await apart(context, work)
+        return try await apart(isBounded: true, context, work)
     }
 
     /// Does something where the command stands, and begins anew on another thread when that takes more than a

@@ -473,7 +473,7 @@ final class RestingDocuments: Sendable {
     static func make(
         of documents: ArraySlice<Document>, in store: any SpillStore, by router: Router
     ) async throws(QueryError) -> RestingDocuments? {
-        try await router.apart(.endless) { () throws(QueryError) -> RestingDocuments? in
+        try await router.apart(isBounded: true, .endless) { () throws(QueryError) -> RestingDocuments? in
             guard let documents = LaidDownDocuments(documents, in: store) else { return nil }
             return RestingDocuments(documents)
         }
@@ -481,7 +481,7 @@ final class RestingDocuments: Sendable {
 
     /// The next documents; none at the end.
     func takePiece(by router: Router, _ context: CommandContext) async throws(QueryError) -> [Document] {
-        try await router.apart(context) { [self] () throws(QueryError) in
+        try await router.apart(isBounded: true, context) { [self] () throws(QueryError) in
             // A mutex hands errors on without their type.
             try documents.withLock { documents in
                 Result { () throws(QueryError) in try documents.takePiece() }
@@ -555,7 +555,7 @@ extension Router {
         guard batch[...].byteCount > Self.bytesCopiedAtOnce else {
             return Router.cursorReply(id: id, namespace: namespace, batch: batch, isFirst: isFirst, token: token)
         }
-        return try await apart(.endless) { () throws(QueryError) in
+        return try await apart(isBounded: true, .endless) { () throws(QueryError) in
             Router.cursorReply(id: id, namespace: namespace, batch: batch, isFirst: isFirst, token: token)
         }
     }
