@@ -35,14 +35,17 @@ extension DataGroup {
                 resumeWrite(waiting)
             }
         }
+        let work: @Sendable () -> DeferredRead.Outcome = { read.run(isOverdue: isOverdue) }
         if read.isForLargeWrite {
-            readers.runLargeWrite({ read.run(isOverdue: isOverdue) }, then: conclude)
+            readers.runLargeWrite(work, then: conclude)
+        } else if read.isLong, waiting.request.operation.isWrite {
+            readers.runLongWrite(parsing: waiting.request.body.byteCount, work, then: conclude)
         } else if read.isLong {
-            readers.runLong(parsing: waiting.request.body.byteCount, { read.run(isOverdue: isOverdue) }, then: conclude)
+            readers.runLong(parsing: waiting.request.body.byteCount, work, then: conclude)
         } else if read.isLookup {
-            readers.runLookup({ read.run(isOverdue: isOverdue) }, then: conclude)
+            readers.runLookup(work, then: conclude)
         } else {
-            readers.run({ read.run(isOverdue: isOverdue) }, then: conclude)
+            readers.run(work, then: conclude)
         }
     }
 

@@ -847,9 +847,11 @@ def test_F11_more_endless_queries_than_threads_keep_no_bulk_waiting(beside, db, 
             stack.callback(asker.close)
         # They are tried on the threads for short queries first.
         time.sleep(4)
-        bulk.insert_many([{"_id": n, "text": "x" * 1_000} for n in range(2_000)])
+        bulk.insert_many([{"_id": n, "text": "x" * 400} for n in range(5_000)])
         assert bulk.bulk_write([UpdateOne({"_id": n}, {"$set": {"v": 1}}) for n in range(1_200)]).matched_count == 1_200
-        assert len(bulk.find().to_list()) == 2_000
+        assert len(bulk.find().to_list()) == 5_000
+        assert bulk.update_many({}, {"$set": {"v": 2}}).modified_count == 5_000
+        assert bulk.delete_many({"v": 2}).deleted_count == 5_000
         if place == "group":
             # The router parses a filter of this length on another thread.
             assert bulk.database.list_collection_names(filter={"name": {"$in": ["bulk"] * 10_000}}) == ["bulk"]

@@ -17,6 +17,11 @@ public protocol ReaderPool: AnyObject {
     func runLong<Outcome: Sendable>(
         parsing byteCount: Int, _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void)
 
+    /// As ``runLong(parsing:_:then:)``, for a write that searches or computes: kept apart, so that queries which may
+    /// never end do not stop writes.
+    func runLongWrite<Outcome: Sendable>(
+        parsing byteCount: Int, _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void)
+
     /// As ``run(_:then:)``, for the blocks of one document: kept apart, so that it does not wait behind searches that
     /// have yet to turn out long.
     func runLookup<Outcome: Sendable>(
@@ -51,6 +56,12 @@ extension ReaderPool {
         parsing _: Int, _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
     ) {
         runLong(work, then: completion)
+    }
+
+    public func runLongWrite<Outcome: Sendable>(
+        parsing byteCount: Int, _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
+    ) {
+        runLong(parsing: byteCount, work, then: completion)
     }
 
     public func runLookup<Outcome: Sendable>(

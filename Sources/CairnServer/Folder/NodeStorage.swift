@@ -183,7 +183,8 @@ final class NodeStorage: Sendable {
     func makeReaders(for loop: isolated NodeLoop) -> LoopReaderPool {
         LoopReaderPool(
             threads: readers, longThreads: loop.shared.longQueryThreads, lookupThreads: lookups,
-            largeWriteThreads: largeWrites, parsingRoom: loop.shared.parsingOfGroups, eventLoop: loop.eventLoop,
+            longWriteThreads: loop.shared.longWriteThreads, largeWriteThreads: largeWrites,
+            parsingRoom: loop.shared.parsingOfGroups, eventLoop: loop.eventLoop,
             clock: loop.clock)
     }
 

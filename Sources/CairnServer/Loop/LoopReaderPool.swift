@@ -11,9 +11,9 @@ final class LoopReaderPool: ReaderPool {
     private let longThreads: NIOThreadPool
     /// For single documents, likewise.
     private let lookupThreads: NIOThreadPool
-    /// Those of `longThreads` where there are none.
+    /// These three are those of `longThreads` where there are none.
+    private let longWriteThreads: NIOThreadPool
     private let largeWriteThreads: NIOThreadPool
-    /// Likewise.
     private let boundedWorkThreads: NIOThreadPool
     private let parsingRoom: ParsingRoom
     private let eventLoop: any EventLoop
@@ -30,12 +30,13 @@ final class LoopReaderPool: ReaderPool {
 
     init(
         threads: NIOThreadPool, longThreads: NIOThreadPool, lookupThreads: NIOThreadPool? = nil,
-        largeWriteThreads: NIOThreadPool? = nil, boundedWorkThreads: NIOThreadPool? = nil, parsingRoom: ParsingRoom,
-        eventLoop: any EventLoop, clock: LoopClock
+        longWriteThreads: NIOThreadPool? = nil, largeWriteThreads: NIOThreadPool? = nil,
+        boundedWorkThreads: NIOThreadPool? = nil, parsingRoom: ParsingRoom, eventLoop: any EventLoop, clock: LoopClock
     ) {
         self.threads = threads
         self.longThreads = longThreads
         self.lookupThreads = lookupThreads ?? threads
+        self.longWriteThreads = longWriteThreads ?? longThreads
         self.largeWriteThreads = largeWriteThreads ?? longThreads
         self.boundedWorkThreads = boundedWorkThreads ?? longThreads
         self.parsingRoom = parsingRoom
@@ -113,6 +114,12 @@ final class LoopReaderPool: ReaderPool {
         parsing byteCount: Int, _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
     ) {
         runYielding(work, parsing: byteCount, on: longThreads, then: completion)
+    }
+
+    func runLongWrite<Outcome: Sendable>(
+        parsing byteCount: Int, _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
+    ) {
+        runYielding(work, parsing: byteCount, on: longWriteThreads, then: completion)
     }
 
     func runLargeWrite<Outcome: Sendable>(
