@@ -13,6 +13,7 @@ struct FreedMemory {
     static let growthBytes: UInt64 = 128 << 20
     /// A look takes up to a hundred milliseconds, and a thread may wait for its own heap meanwhile.
     static let secondsBetweenLooks = 5
+    private static let looks = DispatchQueue(label: "cairn.trim")
 
     /// What the process holds besides its storage when queries do not make it larger: what was left after the last
     /// look, or less since.
@@ -48,8 +49,8 @@ struct FreedMemory {
     mutating func everySecond(heldByStorage storage: Int, heldByQueries queries: Int) {
         let resident = MachineFacts.residentBytes()
         guard isLookDue(resident: resident, storage: UInt64(storage), queries: UInt64(queries)) else { return }
-        // Not one at low priority: it would have others wait for their heap.
-        NIOThreadPool.singleton.submit { _ in _ = malloc_trim(0) }
+        // Not one at low priority, as NIO's shared ones may be: it would have others wait for their heap.
+        Self.looks.async { _ = malloc_trim(0) }
     }
 
     /// - Parameters:

@@ -18,6 +18,7 @@ final class LoopReaderPool: ReaderPool {
     private let parsingRoom: ParsingRoom
     private let eventLoop: any EventLoop
     private let clock: LoopClock
+    private let relay = LoopRelay.shared
     private let finished = FinishedReads()
     /// Short reads that the threads have not answered yet.
     private var underWay = 0
@@ -139,13 +140,13 @@ final class LoopReaderPool: ReaderPool {
         then completion: @escaping (Outcome) -> Void
     ) {
         let bound = NIOLoopBound((completion, clock), eventLoop: eventLoop)
-        parsingRoom.admit(byteCount) { [eventLoop] release in
+        parsingRoom.admit(byteCount) { [eventLoop, relay] release in
             threads.submit { state in
                 guard state == .active else { return }
                 Self.yieldToOthers()
                 let outcome = work()
                 release()
-                eventLoop.execute {
+                relay.execute(on: eventLoop) {
                     bound.value.1.runOrPutOff { bound.value.0(outcome) }
                     bound.value.1.afterWork()
                 }
