@@ -9,7 +9,7 @@ import Testing
     private func pauses(ofPieces count: UInt64, shortAnswers: UInt64) -> UInt64 {
         var (pace, now) = (PiecePace(), Self.start)
         for piece in 0..<count {
-            if piece < shortAnswers { pace.noteShortAnswer() }
+            if piece < shortAnswers { pace.noteShortAnswer(at: now) }
             now += pace.pause(forAnswerOf: Self.start, now: now)
         }
         return now - Self.start
@@ -17,6 +17,13 @@ import Testing
 
     @Test func F09_aloneLongAnswersNeverPause() {
         #expect(pauses(ofPieces: 10_000, shortAnswers: 0) == 0)
+    }
+
+    @Test func F09_aShortAnswerOfLongAgoSlowsNothing() {
+        var pace = PiecePace()
+        pace.noteShortAnswer(at: Self.start - PiecePace.bystanderNanoseconds)
+        let pauses = (0..<1_000).map { _ in pace.pause(forAnswerOf: Self.start, now: Self.start) }
+        #expect(pauses.max() == 0)
     }
 
     @Test func F09_besideShortAnswersTheyKeepToARateAfterTheFirstPieces() {

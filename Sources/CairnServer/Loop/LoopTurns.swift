@@ -36,7 +36,7 @@ final class LoopTurns {
     /// With so many steps in the backlog no more are put off: the loop is slow to read its sockets instead.
     private static let backlogMax = 100_000
     var herdWatch = HerdWatch()
-    var piecePace = PiecePace()
+    private var piecePace = PiecePace()
     var pressure = LoopPressure()
     /// Whether somebody tells this object of the ends of turns; without, it has to guess.
     private var isObserved = false
@@ -121,7 +121,10 @@ final class LoopTurns {
         turns.eventLoop.assumeIsolated().scheduleTask(in: .nanoseconds(Int64(pause)), work)
     }
 
-    static func noteShortAnswerHere() { unsafe ofThread.currentValue?.piecePace.noteShortAnswer() }
+    /// Every request comes here, so the beginning of the turn stands in for the time.
+    func noteShortAnswer() { piecePace.noteShortAnswer(at: began != 0 ? began : LoopClock.monotonicNanoseconds) }
+
+    static func noteShortAnswerHere() { unsafe ofThread.currentValue?.noteShortAnswer() }
 
     /// Runs a step of a new connection's handshake on the calling loop: at once, unless the turn has had its share.
     ///

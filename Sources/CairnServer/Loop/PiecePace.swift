@@ -12,19 +12,16 @@ struct PiecePace {
     /// An answer of this age goes at full speed: its request has a deadline.
     static let patienceNanoseconds: UInt64 = 5_000_000_000
 
-    private var hasSentShortAnswer = false
     private var bystanderUntil: UInt64 = 0
     /// When the pieces so far would have left at the rate.
     private var paidAt: UInt64 = 0
 
-    /// Reads no clock, since every request comes here.
-    mutating func noteShortAnswer() { hasSentShortAnswer = true }
+    mutating func noteShortAnswer(at now: UInt64) { bystanderUntil = now &+ Self.bystanderNanoseconds }
 
     /// For how many nanoseconds the next piece of an answer waits.
     ///
     /// - Parameter readyAt: when the answer was there to be sent.
     mutating func pause(forAnswerOf readyAt: UInt64, now: UInt64) -> UInt64 {
-        if exchange(&hasSentShortAnswer, with: false) { bystanderUntil = now + Self.bystanderNanoseconds }
         guard now < bystanderUntil, now < readyAt + Self.patienceNanoseconds else { return 0 }
         paidAt = max(paidAt, now) + Self.pieceNanoseconds
         return paidAt - min(paidAt, now + Self.burst * Self.pieceNanoseconds)

@@ -275,7 +275,7 @@ extension NodeLoop {
             if !connection.isWritable { noteUnsent(of: connection) }
             return
         }
-        clock.turns.piecePace.noteShortAnswer()
+        clock.turns.noteShortAnswer()
         if isFirst, !connection.isReceiving { sessions.flushAtEndOfTurn(connection) }
     }
 
