@@ -37,15 +37,16 @@ final class NodeShared: Sendable {
     /// for hours: the next takes turns with it, and does not wait for its end.
     let longQueryThreads = NIOThreadPool(numberOfThreads: 32)
     let longQueryHelpers: LongQueryHelpers
+    let parsingOfGroups = ParsingRoom()
     /// The same for the searches of writes.
     let longWriteThreads = NIOThreadPool(numberOfThreads: 32)
+    let parsingOfWrites = ParsingRoom(bytesMax: 8 << 20)
     /// Routers have their own: they only look at a query, and must not wait for groups that carry others out.
     let parsingOfRouters = ParsingRoom()
     let longThreadsOfRouters = NIOThreadPool(numberOfThreads: 32)
     /// For the routers' work on many statements and on large batches, some of which waits for a disk.
     let boundedWorkThreads = NIOThreadPool(numberOfThreads: min(32, 2 * System.coreCount))
     var threadPools: [NIOThreadPool] { [longQueryThreads, longWriteThreads, longThreadsOfRouters, boundedWorkThreads] }
-    let parsingOfGroups = ParsingRoom()
     /// The data keys, once the folder is open; nil where data is in the clear.
     let dataKeys = Mutex<DataKeyUpkeep?>(nil)
 

@@ -184,7 +184,8 @@ final class NodeStorage: Sendable {
         LoopReaderPool(
             threads: readers, longThreads: loop.shared.longQueryThreads, lookupThreads: lookups,
             longWriteThreads: loop.shared.longWriteThreads, largeWriteThreads: largeWrites,
-            parsingRoom: loop.shared.parsingOfGroups, eventLoop: loop.eventLoop, clock: loop.clock)
+            parsingRoom: loop.shared.parsingOfGroups, parsingRoomOfWrites: loop.shared.parsingOfWrites,
+            eventLoop: loop.eventLoop, clock: loop.clock)
     }
 
     /// Opens the replica of a group, or makes it.

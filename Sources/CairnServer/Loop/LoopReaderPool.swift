@@ -16,6 +16,7 @@ final class LoopReaderPool: ReaderPool {
     private let largeWriteThreads: NIOThreadPool
     private let boundedWorkThreads: NIOThreadPool
     private let parsingRoom: ParsingRoom
+    private let parsingRoomOfWrites: ParsingRoom
     private let eventLoop: any EventLoop
     private let clock: LoopClock
     private let relay = LoopRelay.shared
@@ -32,7 +33,8 @@ final class LoopReaderPool: ReaderPool {
     init(
         threads: NIOThreadPool, longThreads: NIOThreadPool, lookupThreads: NIOThreadPool? = nil,
         longWriteThreads: NIOThreadPool? = nil, largeWriteThreads: NIOThreadPool? = nil,
-        boundedWorkThreads: NIOThreadPool? = nil, parsingRoom: ParsingRoom, eventLoop: any EventLoop, clock: LoopClock
+        boundedWorkThreads: NIOThreadPool? = nil, parsingRoom: ParsingRoom, parsingRoomOfWrites: ParsingRoom? = nil,
+        eventLoop: any EventLoop, clock: LoopClock
     ) {
         self.threads = threads
         self.longThreads = longThreads
@@ -41,6 +43,7 @@ final class LoopReaderPool: ReaderPool {
         self.largeWriteThreads = largeWriteThreads ?? longThreads
         self.boundedWorkThreads = boundedWorkThreads ?? longThreads
         self.parsingRoom = parsingRoom
+        self.parsingRoomOfWrites = parsingRoomOfWrites ?? parsingRoom
         self.eventLoop = eventLoop
         self.clock = clock
     }
@@ -120,7 +123,7 @@ final class LoopReaderPool: ReaderPool {
     func runLongWrite<Outcome: Sendable>(
         parsing byteCount: Int, _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
     ) {
-        runYielding(work, parsing: byteCount, on: longWriteThreads, then: completion)
+        runYielding(work, parsing: byteCount, in: parsingRoomOfWrites, on: longWriteThreads, then: completion)
     }
 
     func runLargeWrite<Outcome: Sendable>(
@@ -136,11 +139,11 @@ final class LoopReaderPool: ReaderPool {
     }
 
     private func runYielding<Outcome: Sendable>(
-        _ work: @escaping @Sendable () -> Outcome, parsing byteCount: Int = 0, on threads: NIOThreadPool,
-        then completion: @escaping (Outcome) -> Void
+        _ work: @escaping @Sendable () -> Outcome, parsing byteCount: Int = 0, in room: ParsingRoom? = nil,
+        on threads: NIOThreadPool, then completion: @escaping (Outcome) -> Void
     ) {
         let bound = NIOLoopBound((completion, clock), eventLoop: eventLoop)
-        parsingRoom.admit(byteCount) { [eventLoop, relay] release in
+        (room ?? parsingRoom).admit(byteCount) { [eventLoop, relay] release in
             threads.submit { state in
                 guard state == .active else { return }
                 Self.yieldToOthers()
