@@ -25,6 +25,8 @@ LOADS = [("write", 1), ("write", 16), ("write", 64), ("write", 256), ("write" + 
          ("read", 64), ("read" + SPREAD, 64)]
 # Connections that clients share where that is faster than one each.
 SHARED = 4
+# Of one processor, what the nodes of two builds take at most while they rest.
+RESTING_SHARE = 0.15
 # Figure: unit, and whether more is better.
 FIGURES = {
     "throughput": ("op/s", True),
@@ -42,6 +44,17 @@ def load_options(workload):
 
 def operation(workload):
     return "read" if workload.startswith("read") else "insert"
+
+
+def await_rest(builds, seconds=20):
+    """Waits for the flushes and compactions of earlier writes, which would be counted as the cost of reads."""
+    pids = [pid for build in builds for pid in build.pids]
+    end = time.monotonic() + seconds
+    while time.monotonic() < end:
+        spent = cpu_seconds(pids)
+        time.sleep(0.5)
+        if cpu_seconds(pids) - spent < RESTING_SHARE * 0.5:
+            return
 
 
 def measure_in_turns(builds, workload, clients, connections, seconds):
@@ -118,6 +131,8 @@ def main():
                 order = systems if round_number % 2 == 0 else systems[::-1]
                 in_turns = [({}, 0)] * len(order)
                 if given.before:
+                    if operation(workload) == "read":
+                        await_rest(order)
                     in_turns = measure_in_turns(order, workload, clients, suits[peer.name, workload, clients], seconds)
                 for system, (steadier, further) in zip(order, in_turns, strict=True):
                     connections = suits[system.name, workload, clients]
