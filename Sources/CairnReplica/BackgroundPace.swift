@@ -14,6 +14,8 @@ public final class BackgroundPace {
     /// Clients are at work when one has asked within this time.
     private static let clientNanoseconds: UInt64 = 20_000_000
     private static let pauseNanosecondsMax: UInt64 = 500_000_000
+    /// For how much work a written byte counts.
+    static let byteNanoseconds: UInt64 = 4
     /// For so long after clients had no processor to spare, none counts as idle. Their load comes in waves, and the
     /// next one would meet the work at full speed until the owner looks again.
     private static let busyMemoryNanoseconds: UInt64 = 5_000_000_000
@@ -46,9 +48,17 @@ public final class BackgroundPace {
 
     /// Notes what a step took of the loop, or a part of one.
     func noteStep(from began: UInt64, to ended: UInt64, pauseFactor: PauseFactor) {
+        pause(afterWork: ended &- began, at: ended, pauseFactor)
+    }
+
+    /// Notes the documents of a step. Long ones take little of the loop and much of the disks.
+    func noteStep(writing bytes: Int, at now: UInt64, pauseFactor: PauseFactor) {
+        pause(afterWork: UInt64(bytes) &* Self.byteNanoseconds, at: now, pauseFactor)
+    }
+
+    private func pause(afterWork work: UInt64, at now: UInt64, _ pauseFactor: PauseFactor) {
         let factor = hasIdleProcessors ? pauseFactor.idle : pauseFactor.busy
-        let next = max(nextStepAt, ended) &+ (ended &- began) &* factor
-        nextStepAt = min(next, ended &+ Self.pauseNanosecondsMax)
+        nextStepAt = min(max(nextStepAt, now) &+ work &* factor, now &+ Self.pauseNanosecondsMax)
     }
 
     /// Has a step wait for its time, if that has not come.

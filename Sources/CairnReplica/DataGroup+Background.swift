@@ -17,11 +17,19 @@ extension DataGroup {
     func postpone(
         _ request: GroupRequest, _ completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
     ) -> Bool {
-        guard request.pauseFactorInBackground != nil else { return false }
-        return backgroundPace.postpone(clock) { [weak self] in
+        guard let pauseFactor = request.pauseFactorInBackground else { return false }
+        let waits = backgroundPace.postpone(clock) { [weak self] in
             guard let self else { return completion(.failure(.unavailable("the node is shutting down"))) }
+            postponedSteps -= 1
             carryOut(request, completion: completion)
         }
+        if waits {
+            postponedSteps += 1
+        } else {
+            let bytes = request.documents.reduce(0) { $0 + $1.byteCount }
+            backgroundPace.noteStep(writing: bytes, at: clock.nanoseconds, pauseFactor: pauseFactor)
+        }
+        return waits
     }
 }
 
@@ -34,10 +42,13 @@ extension GroupRequest {
     var pauseFactorInBackground: BackgroundPace.PauseFactor? {
         switch operation {
         case .buildIndex: (busy: 40, idle: 6)
-        case .insert, .adopt: documents.count > 1 && WriteBody(body).makesWay == true ? (busy: 60, idle: 20) : nil
+        case .insert, .adopt: !isOneShortDocument && WriteBody(body).makesWay == true ? (busy: 60, idle: 20) : nil
         default: nil
         }
     }
+
+    /// As most insertions of clients are, whose bodies are not worth a look.
+    private var isOneShortDocument: Bool { documents.count == 1 && documents[0].byteCount < 16 << 10 }
 }
 
 extension GroupOperation {

@@ -11,7 +11,7 @@ extension DataGroup {
     public var isIdle: Bool {
         room.count == 0 && deliveries.isEmpty && inFlight.isEmpty && !database.hasProposal
             && resumesAfter.rawValue != .max && room.watchCount == 0 && !database.hasEndedTransactions
-            && readsPutOff.isEmpty
+            && readsPutOff.isEmpty && postponedSteps == 0
     }
 
     /// Whether neither this group nor its log has anything left to do for a request that was given to

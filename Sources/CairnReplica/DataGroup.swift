@@ -82,6 +82,8 @@ public final class DataGroup {
     private var slowReads: [CollectionID: UInt64] = [:]
     /// Of work that goes over whole collections.
     let backgroundPace: BackgroundPace
+    /// Steps of such work that wait for their time.
+    var postponedSteps = 0
     let largeWritePace: LargeWritePace
     /// Whether large writes wait for the end of a pause.
     var isPausing = false

@@ -28,8 +28,7 @@ final class HostedReplicas {
     private let eventLoop: any EventLoop
     private let clock: LoopClock
     private let logger: Logger
-    /// The groups that have something under way: a turn of the loop costs nothing for the others.
-    private var busyGroups: [DataGroup] = []
+    private let busyGroups = BusyGroups()
     private var flushScheduled = false
     private var goesOnAfterOthers = false
     private var isFlushing = false
@@ -66,7 +65,7 @@ final class HostedReplicas {
     func everySecond() {
         for group in groupsInOrder {
             group.tick()
-            if !group.isIdle { list(group) }
+            if !group.isIdle { busyGroups.list(group) }
         }
     }
 
@@ -80,7 +79,7 @@ final class HostedReplicas {
             }
         }
         groupsInOrder = []
-        busyGroups = []
+        busyGroups.removeAll()
         groups = [:]
         host = nil
     }
@@ -108,7 +107,7 @@ final class HostedReplicas {
         replica.execute(request, completion: completion)
         // Most reads are answered by now and leave nothing to do at the end of the turn.
         if replica.isDone(with: request) { return }
-        list(replica)
+        busyGroups.list(replica)
         // Followers and disks can begin with what makes a log entry while the rest of the turn's requests are
         // evaluated.
         if replica.hasFullEntry, !isFlushing { flush() } else { setNeedsFlush() }
@@ -123,7 +122,7 @@ final class HostedReplicas {
         for (place, (group, version)) in wanted.enumerated() {
             guard let replica = groups[group] else { return gathering.fail() }
             replica.share(through: version, deadline: deadline) { gathering.set(place, $0) }
-            if !replica.isIdle { list(replica) }
+            if !replica.isIdle { busyGroups.list(replica) }
         }
     }
 
@@ -188,15 +187,12 @@ final class HostedReplicas {
 
     /// - Returns: whether there is more to do.
     private func flushOnce(_ host: GroupHost) -> Bool {
-        for group in busyGroups { group.flush() }
+        busyGroups.flush()
         let began = clock.nanoseconds
         host.flush()
         clock.note(work: clock.nanoseconds &- began) { "to replicate and apply what was written" }
-        busyGroups.removeAll { group in
-            group.isListed = !group.isIdle
-            return !group.isListed
-        }
-        return host.hasMore || busyGroups.contains { $0.needsFlush }
+        busyGroups.removeIdle()
+        return host.hasMore || busyGroups.needsFlush
     }
 
     private func goOnAfterOthers() {
@@ -206,12 +202,5 @@ final class HostedReplicas {
             goesOnAfterOthers = false
             flush()
         }
-    }
-
-    /// Has a group flushed at the end of each turn until it is idle again.
-    private func list(_ group: DataGroup) {
-        guard !group.isListed else { return }
-        group.isListed = true
-        busyGroups.append(group)
     }
 }

@@ -27,6 +27,7 @@ final class SimulatedProcess {
     private(set) var refused: [GroupID: ReplicationError] = [:]
     private(set) var groupFailures: [ReplicationError] = []
     private var groupsInOrder: [DataGroup] = []
+    private let busyGroups = BusyGroups()
     private var retired: [DataGroup] = []
     private var log: SharedLog?
     private var writer: SimulatedLogWriter?
@@ -97,6 +98,7 @@ final class SimulatedProcess {
         writer = nil
         groups = [:]
         groupsInOrder = []
+        busyGroups.removeAll()
         retired = []
         background.discardAll()
         repeat { simulation.executor.drain() } while gateway.failAll() || clock.fireAll()
@@ -141,7 +143,10 @@ final class SimulatedProcess {
         schedule(after: machine.clock.trueDuration(simulation.secondNanoseconds)) { [unowned self] in
             router.tick()
             followLevel()
-            for group in groupsInOrder { group.tick() }
+            for group in groupsInOrder {
+                group.tick()
+                if !group.isIdle { busyGroups.list(group) }
+            }
             runErrands()
             keepReplicas()
             watchLayout()
@@ -175,11 +180,15 @@ final class SimulatedProcess {
     private func turn() {
         turnScheduled = false
         guard let host else { return }
-        for group in groupsInOrder { group.flush() }
+        busyGroups.flush()
         host.flush()
+        busyGroups.removeIdle()
         background.runAll()
         simulation.executor.drain()
-        for group in groupsInOrder where group.needsFlush { setNeedsTurn() }
+        if busyGroups.needsFlush { setNeedsTurn() }
+        for group in groupsInOrder where !group.isListed && (group.pendingRequests > 0 || group.database.hasProposal) {
+            simulation.fail("\(group.group) has work on \(node), and is not flushed before its next tick")
+        }
         simulation.safety.check(host, of: node, groupsInOrder.map(\.group))
         checkInvariants()
         machine.settle()
@@ -347,6 +356,7 @@ final class SimulatedProcess {
             return completion(.failure(.unavailable("group \(group.rawValue) has no replica on this node")))
         }
         replica.execute(request, completion: completion)
+        if !replica.isDone(with: request) { busyGroups.list(replica) }
         setNeedsTurn()
     }
 }
@@ -368,6 +378,7 @@ extension SimulatedProcess: LocalReplicas {
                 isOver = share == nil || !shares.contains { $0 == nil }
                 if isOver { completion(share == nil ? nil : shares.map { $0! }) }
             }
+            if !replica.isIdle { busyGroups.list(replica) }
         }
         setNeedsTurn()
     }
