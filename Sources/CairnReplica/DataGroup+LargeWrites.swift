@@ -28,7 +28,7 @@ extension DataGroup {
 
     /// Whether a write sends pieces, and has the time to leave room between them for somebody who came after it.
     private func pacesPieces(of waiting: Waiting, at now: UInt64) -> Bool {
-        database.isShipping(for: waiting.prepared) && !waiting.request.isForCopy
+        database.isShipping(for: waiting.prepared) && !waiting.request.isForCopyInHurry
             && largeWritePace.hasSeenSmallRequest(at: now, after: waiting.arrivedAt)
             && !waiting.isInHurry(at: now) && !room.hasHurryForRoom(at: now)
     }
@@ -53,6 +53,7 @@ extension DataGroup {
             waiting.isLarge = true
             largeWritePace.underWay += 1
         }
+        largeWritePace.noteShare(in: waiting.request.collection, at: ended)
         if database.isShipping(for: waiting.prepared) {
             if evaluation.restsOn > 0 { waiting.sentPiecesAt = ended }
             return
@@ -104,4 +105,7 @@ extension DataGroup {
 extension GroupRequest {
     /// Whether it fills a collection's copy, which has a pace of its own, or has to catch up with clients.
     fileprivate var isForCopy: Bool { WriteBody(body).makesWay != nil }
+
+    /// Whether that copy has to catch up. The pace of any other knows nothing of a large document's pieces.
+    fileprivate var isForCopyInHurry: Bool { WriteBody(body).makesWay == false }
 }

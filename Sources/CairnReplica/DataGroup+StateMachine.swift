@@ -37,7 +37,9 @@ extension DataGroup: ReplicatedStateMachine {
             if !role.isLeader, group != .meta,
                 GroupDatabase.bytesWritten(by: entry.payload) < LargeWritePace.smallEntryBytes
             {
-                largeWritePace.noteSmallEntry(writes: database.writesOfLastEntry, at: clock.nanoseconds)
+                largeWritePace.noteSmallEntry(
+                    writes: database.writesOfLastEntry, to: database.collectionWritten(by: entry.payload),
+                    at: clock.nanoseconds)
             }
         case .empty: try database.applyEmpty(index: index, term: term)
         case .configuration: try database.applyConfiguration(index: index, term: term, payload: entry.payload)

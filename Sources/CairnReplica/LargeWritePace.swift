@@ -17,6 +17,8 @@ public final class LargeWritePace {
     /// What a byte adds to the pause: every node copies it into its log, its memtable and its tables.
     static let byteNanoseconds: UInt64 = 16
     static let groupsMax = 5
+    /// With three replicas, a node leads one of three groups that it has.
+    static let leadersMax = 3
     /// The engine's write pressure from which a pause goes on.
     static let pressureMax = 0.5
     static let pauseNanosecondsMax: UInt64 = 1_000_000_000
@@ -25,6 +27,9 @@ public final class LargeWritePace {
     static let smallEntryBytes = 4 << 10
     /// One with more keys may be a share of a large deletion, and two of those would pause for each other.
     static let smallEntryWrites = 16
+    private static let busyCollectionsMax = 32
+    /// For so long after a share, other groups may still be at the same write.
+    static let busyNanoseconds = 2 * pauseNanosecondsMax
 
     /// Large writes that have begun and have no answer yet.
     var underWay = 0 { didSet { run = nil } }
@@ -33,6 +38,10 @@ public final class LargeWritePace {
     private var bystanderUntil: UInt64 = 0
     /// Until when a bystander is expected of whom this loop sees only the log entries.
     private var distantBystanderUntil: UInt64 = 0
+    /// The same, by the entries of collections that have no large write here.
+    private var unrelatedBystanderUntil: UInt64 = 0
+    /// The collections of the last large writes, each with the time of its last share; the newest comes last.
+    private var busyCollections: [(id: CollectionID, sharedAt: UInt64)] = []
     /// The last sign of a small request, here or at another leader, whether a large write was under way or not.
     private var smallRequestAt: UInt64?
     private var formerSmallRequestAt: UInt64?
@@ -61,9 +70,21 @@ public final class LargeWritePace {
     }
 
     /// Notes that another node has written little. Its clients wait for this node's log, too.
-    func noteSmallEntry(writes: Int, at now: UInt64) {
+    func noteSmallEntry(writes: Int, to collection: @autoclosure () -> CollectionID? = nil, at now: UInt64) {
         smallRequestAt = now
-        if underWay > 0, writes <= Self.smallEntryWrites { distantBystanderUntil = now &+ Self.bystanderNanoseconds }
+        guard underWay > 0, writes <= Self.smallEntryWrites else { return }
+        distantBystanderUntil = now &+ Self.bystanderNanoseconds
+        guard let collection = collection(),
+            !busyCollections.contains(where: { $0.id == collection && now < $0.sharedAt &+ Self.busyNanoseconds })
+        else { return }
+        unrelatedBystanderUntil = distantBystanderUntil
+    }
+
+    /// Notes that a large write has done a share.
+    func noteShare(in collection: CollectionID, at now: UInt64) {
+        busyCollections.removeAll { $0.id == collection }
+        if busyCollections.count == Self.busyCollectionsMax { busyCollections.removeFirst() }
+        busyCollections.append((collection, now))
     }
 
     /// Whether somebody has asked for little a moment ago, and after `start`.
@@ -73,7 +94,7 @@ public final class LargeWritePace {
 
     /// - Parameter groups: of the large write's collection. With several, a small entry may be a part of that write.
     func hasBystander(at now: UInt64, groups: @autoclosure () -> Int) -> Bool {
-        now < bystanderUntil || (now < distantBystanderUntil && groups() == 1)
+        now < max(bystanderUntil, unrelatedBystanderUntil) || (now < distantBystanderUntil && groups() == 1)
     }
 
     /// When a group may go on after a share; nil for at once. Pauses follow each other, so that groups take turns.
@@ -87,7 +108,9 @@ public final class LargeWritePace {
         let work = min(ended &- began, Self.shareNanoseconds)
         // All replicas flush at once, and the faster the next memtable fills, the more of the processors they take.
         let factor = isFlushing ? Self.groupsMax : min(groups, Self.groupsMax)
-        let pause = work &* UInt64(factor) &+ UInt64(bytes) &* Self.byteNanoseconds
+        // The other leaders write as much meanwhile, and this node copies that, too. A large document comes alone.
+        let followed = bytes < WriteShare.largeDocumentBytes ? bytes * (min(groups, Self.leadersMax) - 1) : 0
+        let pause = work &* UInt64(factor) &+ UInt64(bytes + followed) &* Self.byteNanoseconds
         return queue(pause, from: ended)
     }
 

@@ -96,6 +96,16 @@ import Testing
         #expect(end == now + shares * 1_000)
     }
 
+    @Test(arguments: [(1, 1_000, 1), (2, 1_000, 2), (6, 1_000, 3), (6, 2 << 20, 1)])
+    func F03_aPauseCountsTheBytesOfTheOtherLeaders(groups: Int, bytes: Int, times: Int) {
+        let pace = LargeWritePace()
+        pace.underWay = 1
+        pace.note(GroupRequest(.find, collection: descriptor.id, epoch: 1), to: GroupID(1), clock)
+        let now = clock.nanoseconds
+        let end = pace.pause(afterShareFrom: now, to: now, bytes: bytes, groups: groups)
+        #expect(end == now + UInt64(times * bytes) * LargeWritePace.byteNanoseconds)
+    }
+
     @Test(arguments: [3, 100]) func F01_aLargeWritePausesForAnotherLeadersEntryOfFewKeys(writes: Int) throws {
         let pace = group.replica.largeWritePace
         insert(0..<400)
@@ -105,6 +115,22 @@ import Testing
         #expect(answers.isEmpty == (writes == 3))
         try finish()
         #expect(answers == [400])
+    }
+
+    @Test(arguments: [true, false])
+    func F03_aSpreadWritePausesForAFollowersEntryUnlessThatMayBeOfALargeWrite(isOfLargeWrite: Bool) throws {
+        let pace = group.replica.largeWritePace
+        group.commits = false
+        insert(0..<1)
+        try group.settle()
+        try group.loseOffice(losingEntries: false)
+        pace.underWay = 1
+        pace.noteShare(in: descriptor.id, at: clock.nanoseconds)
+        if !isOfLargeWrite { clock.advance(nanoseconds: LargeWritePace.busyNanoseconds) }
+        pace.noteShare(in: CollectionID(101), at: clock.nanoseconds)
+        group.commits = true
+        try group.settle()
+        #expect(pace.hasBystander(at: clock.nanoseconds, groups: 6) == !isOfLargeWrite)
     }
 
     @Test func F03_aStatementThatIsCutByTheClockChangesEachDocumentOnce() throws {
@@ -242,6 +268,36 @@ import Testing
         clock.advance(nanoseconds: 300_000_000)
         insert(1..<2)
         try group.settle()
+        #expect(answers == [1, 1])
+    }
+
+    private func copyDocument(_ id: Int, bytes: Int, makesWay: Bool = true) {
+        var random = SeededGenerator(seed: 5)
+        let request = GroupRequest(
+            .insert, collection: descriptor.id, epoch: 1, body: WriteBody(makesWay: makesWay).document,
+            documents: [["_id": Value(id), "bytes": .binary(Binary(random.bytes(bytes)))]])
+        group.replica.execute(request) { self.answers.append((try? $0.get())?.body["n"]?.int64Exactly ?? -1) }
+    }
+
+    @Test func F12_aCopyPausesForItsBytesAndItsGroupIsNotIdleMeanwhile() throws {
+        insert(0..<1)
+        let began = clock.nanoseconds
+        for id in 1...2 { copyDocument(id, bytes: 500_000) }
+        try group.settle()
+        #expect(answers == [1, 1] && !group.replica.isIdle)
+        try finish()
+        #expect(answers == [1, 1, 1] && group.replica.isIdle)
+        #expect(clock.nanoseconds - began > 20 * 500_000 * BackgroundPace.byteNanoseconds)
+    }
+
+    @Test(arguments: [true, false]) func F12_aCopyPausesBetweenPiecesUnlessItHasToCatchUp(makesWay: Bool) throws {
+        group.replica.database.record(.shipments)
+        group.replica.largeWritePace.noteSmallEntry(writes: 1, at: clock.nanoseconds)
+        copyDocument(0, bytes: 3 << 20, makesWay: makesWay)
+        insert(1..<2)
+        try group.settle()
+        #expect(answers.count == (makesWay ? 1 : 2))
+        try finish()
         #expect(answers == [1, 1])
     }
 

@@ -97,6 +97,15 @@ class Beside:
         name = next(name for name in map("bystander{}".format, range(100)) if leader(name) != leader("much"))
         return [f"mongodb://{self.cluster.addresses[leader(name) - 1]}", name]
 
+    def pick_for_each_node(self):
+        """For each node a database in the first of the groups that it leads."""
+        for number in range(20):
+            self.client[f"bystander{number}"].stones.insert_one({})
+        homes = {int(database["primary"][1:]): database["_id"] for database in self.client.config.databases.find()
+                 if database["_id"].startswith("bystander")}
+        leaders = self.cluster.wait_for_leaders()
+        return {leaders[group]: homes[group] for group in sorted(homes, reverse=True)}.values()
+
     def terms(self):
         """Group -> its term, which a new leader raises."""
         terms = {}
@@ -504,6 +513,17 @@ def test_F03_one_statement_for_many_documents(beside, db):
         assert db.documents.delete_many({}).deleted_count == count
 
 
+@pytest.mark.parametrize("length", [50, 100_000])
+def test_F03_one_statement_in_all_groups_beside_a_client_of_one_node(beside, db, length):
+    count = size(10, 100) * 1_000_000 // (length + 200)
+    db.command("create", "documents", placement="spread")
+    noise = random.Random(1)
+    db.documents.insert_many({"_id": n, "bytes": noise.randbytes(length)} for n in range(count))
+    with beside.bystander(f"update_many of {count} documents of {length} bytes, spread", is_distant=True):
+        assert db.documents.update_many({}, {"$inc": {"v": 1}}).modified_count == count
+    assert db.documents.count_documents({"v": 1}) == count
+
+
 def test_F04_long_lists(beside, db):
     count = size(20_000, 100_000)
     fill(db.documents, count)
@@ -833,7 +853,9 @@ def test_F11_more_endless_queries_than_threads_keep_no_bulk_waiting(beside, db, 
     endless = "$$value"
     for _ in range(3):
         endless = {"$reduce": {"input": {"$range": [0, "$n"]}, "initialValue": 0, "in": endless}}
-    question = {"find": "documents", "filter": {"$expr": endless}}
+    # Forty of them are more than the groups of a node parse at a time.
+    long_filter = {"text": {"$ne": "y" * 700_000}}
+    question = {"find": "documents", "filter": {"$expr": endless, **long_filter}}
     if place == "router":
         pipeline = [{"$documents": [{"n": 10_000}]}, {"$project": {"n": endless}}]
         question = {"aggregate": 1, "pipeline": pipeline, "cursor": {}}
@@ -851,6 +873,8 @@ def test_F11_more_endless_queries_than_threads_keep_no_bulk_waiting(beside, db, 
         assert bulk.bulk_write([UpdateOne({"_id": n}, {"$set": {"v": 1}}) for n in range(1_200)]).matched_count == 1_200
         assert len(bulk.find().to_list()) == 5_000
         assert bulk.update_many({}, {"$set": {"v": 2}}).modified_count == 5_000
+        if place == "group":
+            assert bulk.find_one_and_update(long_filter, {"$set": {"w": 1}}, sort={"v": 1})["v"] == 2
         assert bulk.delete_many({"v": 2}).deleted_count == 5_000
         if place == "group":
             # The router parses a filter of this length on another thread.
@@ -874,6 +898,27 @@ def test_F12_the_day_after_a_bulk_load(beside, db):
         at_once(3, work)
     assert db.documents.count_documents({"v": 1}) == count
     assert db.documents.count_documents({"n": {"$gte": 0}}) == count
+
+
+@pytest.mark.parametrize("length", [20_000, 900_000, pytest.param(NEARLY_16_MIB, marks=pytest.mark.largest_documents)])
+def test_F12_long_documents_are_spread_beside_a_reader(beside, db, length):
+    """Reads in one group of each node make the copy pause. In the other groups it has to go on by itself."""
+    megabytes = size(32, 120)
+    count = megabytes * 1_000_000 // length
+    db.command("create", "documents", placement="single")
+    db.documents.insert_many({"_id": n, "bytes": random.Random(n).randbytes(length)} for n in range(count))
+    read = itertools.cycle(beside.pick_for_each_node())
+    with beside.bystander(f"spreading {count} documents of {length} bytes"), ThreadPoolExecutor(1) as pool:
+        began = time.monotonic()
+        spreading = pool.submit(beside.client.admin.command, "shardCollection", "much.documents", key={"_id": "hashed"})
+        while not spreading.done():
+            beside.client[next(read)].stones.find_one({"_id": 0})
+            time.sleep(0.003)
+        spreading.result()
+        seconds = time.monotonic() - began
+    in_time(seconds < megabytes / 2, f"{megabytes} MB took {seconds:.0f} s")
+    found = db.documents.find().sort("_id")
+    assert [each["bytes"] == random.Random(n).randbytes(length) for n, each in enumerate(found)] == [True] * count
 
 
 def test_a_query_over_several_groups_does_not_wait_for_a_heartbeat_after_a_write(db):

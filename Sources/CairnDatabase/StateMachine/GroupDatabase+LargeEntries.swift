@@ -61,6 +61,21 @@ extension GroupDatabase {
         ProposalPayload.batchByteCount(of: payload)
     }
 
+    /// The first collection to which a short entry writes; nil when it only keeps the group's books.
+    package func collectionWritten(by payload: ArraySlice<UInt8>) -> CollectionID? {
+        var found: CollectionID?
+        // swift-format-ignore: ReplaceForEachWithForLoop
+        (try? ProposalPayload(decoding: payload))?.batch.forEach { operation in
+            switch operation {
+            case .put(let key, _), .delete(let key):
+                let id = CollectionID(key.prefix(4).reduce(0) { $0 << 8 | UInt32($1) })
+                if found == nil, catalog[id] != nil { found = id }
+            case .deleteRange: break
+            }
+        }
+        return found
+    }
+
     /// Decodes the entry that is to be applied next.
     func decode(_ bytes: ArraySlice<UInt8>) throws(DatabaseError) -> ProposalPayload {
         do { return try ProposalPayload(decoding: bytes, filler: engine.appendPieces) } catch {
