@@ -63,6 +63,7 @@ let package = Package(
         .systemLibrary(name: "CDirectIO"),
         .target(name: "CCRC32C"),
         .target(name: "CStepCount"),
+        .target(name: "CPreemption"),
         .target(name: "CPrefetch"),
         .target(name: "CShortSeal", dependencies: ["COpenSSL"]),
 
@@ -152,7 +153,7 @@ let package = Package(
         .target(
             name: "CairnServer",
             dependencies: [
-                "CMalloc",
+                "CMalloc", "CPreemption",
                 "CairnBSON", "CairnDefects", "CairnWire", "CairnFiles", "CairnStorage", "CairnRaft", "CairnQuery",
                 "CairnDatabase", "CairnProtocol",
                 "CairnReplication", "CairnReplica", "CairnSecurity", "CairnSharding", "CairnClient",

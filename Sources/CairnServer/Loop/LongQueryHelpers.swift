@@ -19,8 +19,7 @@ final class LongQueryHelpers: QueryHelpers {
                 defer { count.wrappingSubtract(1, ordering: .relaxed) }
                 // A query that nobody helps does everything itself.
                 guard state == .active else { return }
-                LoopReaderPool.yieldToOthers()
-                work()
+                LowPriority.longWork.run(work)
             }
         }
     }

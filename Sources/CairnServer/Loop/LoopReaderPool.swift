@@ -1,5 +1,4 @@
 import CairnSharding
-import Glibc
 import NIOCore
 import NIOPosix
 import Synchronization
@@ -27,8 +26,6 @@ final class LoopReaderPool: ReaderPool {
     /// One at a time is what a loop that is busy itself has others do. With more, the threads would take turns, and the
     /// loop would have nothing to do.
     private static let underWayMax = 1
-    /// With it four threads weigh less than one loop, and each about twice as much as one of a long query.
-    private static let queryNiceness: Int32 = 7
 
     init(
         threads: NIOThreadPool, longThreads: NIOThreadPool, lookupThreads: NIOThreadPool? = nil,
@@ -59,11 +56,7 @@ final class LoopReaderPool: ReaderPool {
     func run<Outcome: Sendable>(
         _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
     ) {
-        let yielding: @Sendable () -> Outcome = {
-            Self.yieldToOthers(by: Self.queryNiceness)
-            return work()
-        }
-        run(yielding, on: threads, then: completion)
+        run({ LowPriority.shortQuery.run(work) }, on: threads, then: completion)
     }
 
     func runLookup<Outcome: Sendable>(
@@ -146,8 +139,7 @@ final class LoopReaderPool: ReaderPool {
         (room ?? parsingRoom).admit(byteCount) { [eventLoop, relay] release in
             threads.submit { state in
                 guard state == .active else { return }
-                Self.yieldToOthers()
-                let outcome = work()
+                let outcome = LowPriority.longWork.run(work)
                 release()
                 relay.execute(on: eventLoop) {
                     bound.value.1.runOrPutOff { bound.value.0(outcome) }
@@ -158,12 +150,6 @@ final class LoopReaderPool: ReaderPool {
     }
 
     var monotonicClock: @Sendable () -> UInt64 { { LoopClock.monotonicNanoseconds } }
-
-    /// Lowers the priority of the calling thread, so that loops and short reads get a core when they need one.
-    static func yieldToOthers(by niceness: Int32 = 10) {
-        // On Linux it is the thread's own. A thread that may not be told so does its work all the same.
-        _ = setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, niceness)
-    }
 }
 
 /// What threads have done for a loop that has not heard of it yet.

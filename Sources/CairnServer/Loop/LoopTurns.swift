@@ -223,6 +223,7 @@ final class LoopTurns {
         let held = max(began == 0 ? 0 : now &- began, taskNanoseconds)
         began = 0
         pressure.endTurn(now: now)
+        LowPriority.noteTurn()
         // The first turn began before anybody watched.
         guard isObserved else { return processorTime.renew(now: now) }
         histogram.add(held)

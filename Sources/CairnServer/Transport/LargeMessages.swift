@@ -17,10 +17,7 @@ enum LargeMessages {
 
     /// Does `work` on one of ``threads``.
     static func apart(_ work: @escaping @Sendable () -> Void) {
-        threads.submit { _ in
-            LoopReaderPool.yieldToOthers(by: 5)
-            work()
-        }
+        threads.submit { _ in LowPriority.largeMessage.run(work) }
     }
 
     static func apart<Outcome: Sendable>(_ work: @escaping @Sendable () -> Outcome) async -> Outcome {
