@@ -18,7 +18,7 @@ struct ProcessorPaceTests {
 
     @Test func aCompactionThatAFlushStartsHasItsOwnPriority() async {
         let own = nice(0)
-        let executor = ThreadBackgroundExecutor(flushThreads: 1, compactionThreads: 1, flushNiceness: 7)
+        let executor = ThreadBackgroundExecutor(flushThreads: 1, compactionThreads: 1)
         defer { executor.shutDown() }
         let found: [Int32] = await withCheckedContinuation { continuation in
             executor.submit(.flush) {
@@ -26,7 +26,7 @@ struct ProcessorPaceTests {
                 executor.submit(.compaction) { continuation.resume(returning: [ofFlush, nice(0)]) }
             }
         }
-        #expect(found == [7, 10].map { min(19, own + $0) })
+        #expect(found == [0, 10].map { min(19, own + $0) })
     }
 
     @Test func whatItHasWaitedForOthersCounts() {

@@ -79,9 +79,8 @@ final class NodeStorage: Sendable {
         self.logger = logger
         writer = LogWriter(log)
         // Half of the cores at most are left to compactions, which run at low priority.
-        // A flush has until the next memtable is full, and a loop has a client waiting.
-        background = ThreadBackgroundExecutor(
-            flushThreads: 1, compactionThreads: max(1, System.coreCount / 2), flushNiceness: 7)
+        // A flush makes way by its pauses alone: at low priority it lengthens the p99 of many writers.
+        background = ThreadBackgroundExecutor(flushThreads: 1, compactionThreads: max(1, System.coreCount / 2))
         spareProcessors = SpareProcessors(of: System.coreCount, owners: configuration.nodesOnThisMachine)
         let cacheSize = CacheSize(configuration)
         logger.info(

@@ -22,19 +22,12 @@ public final class ThreadBackgroundExecutor: BackgroundExecutor {
     private let monitor = Monitor(State())
     private let threadsMax: [Int]
     private let ownNiceness = nice(0)
-    private let flushNiceness: Int32
     private static let compactionNiceness: Int32 = 10
 
     /// How many jobs of each kind run at once; at least 1. Flushes have the process's own priority.
-    public convenience init(flushThreads: Int, compactionThreads: Int) {
-        self.init(flushThreads: flushThreads, compactionThreads: compactionThreads, flushNiceness: 0)
-    }
-
-    /// - Parameter flushNiceness: what is added to the process's own for flushes.
-    package init(flushThreads: Int, compactionThreads: Int, flushNiceness: Int32) {
+    public init(flushThreads: Int, compactionThreads: Int) {
         precondition(flushThreads >= 1 && compactionThreads >= 1, "an executor without threads for all work")
         threadsMax = [flushThreads, compactionThreads]
-        self.flushNiceness = flushNiceness
     }
 
     deinit { shutDown() }
@@ -62,7 +55,7 @@ public final class ThreadBackgroundExecutor: BackgroundExecutor {
     }
 
     private func startThread(for work: BackgroundWork) {
-        let niceness = ownNiceness + (work == .flush ? flushNiceness : Self.compactionNiceness)
+        let niceness = ownNiceness + (work == .flush ? 0 : Self.compactionNiceness)
         let worker = Worker(monitor: monitor, work: work, niceness: niceness)
         let context = unsafe Unmanaged.passRetained(worker).toOpaque()
         var thread = pthread_t()
