@@ -60,7 +60,7 @@ extension DataGroup {
         }
         // A pause is not made longer, or writes that keep coming would starve those that wait.
         guard !isPausing else { return }
-        guard !waiting.request.isForCopy else { return }
+        guard !waiting.request.isForCopy, !waiting.isInHurry(at: ended) else { return }
         let end = largeWritePace.pause(
             afterShareFrom: began, to: ended, bytes: bytes, groups: groupCount(of: waiting),
             isFlushing: database.engine.isFlushing)

@@ -70,6 +70,17 @@ import Testing
         #expect(group.replica.largeWritePace.underWay == 0)
     }
 
+    @Test(arguments: [true, false])
+    func F01_aLargeWriteStopsPausingOnceAThirdOfItsTimeIsOver(isInHurry: Bool) throws {
+        write(.insert, (0..<400).map { ["_id": Value($0)] }, budgetMilliseconds: isInHurry ? 900 : 9_000)
+        clock.advance(nanoseconds: 300_000_000)
+        insert(400..<401)
+        try group.settle()
+        #expect(answers.contains(400) == isInHurry)
+        try finish()
+        #expect(answers.sorted() == [1, 400])
+    }
+
     @Test(arguments: [10, 60] as [UInt64])
     func F01_afterARunOfSmallRequestsALargeWriteBeginsSlowly(gapMilliseconds: UInt64) throws {
         for id in 0..<20 {

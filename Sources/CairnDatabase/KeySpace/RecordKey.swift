@@ -43,6 +43,10 @@ enum KeySpace {
             && key[start] | key[start + 1] | key[start + 2] | key[start + 3] != 0
     }
 
+    static func collection(startingKey key: some Collection<UInt8>) -> CollectionID {
+        CollectionID(key.prefix(4).reduce(0) { $0 << 8 | UInt32($1) })
+    }
+
     /// Whether a key is that of a document.
     @inline(__always)
     static func isRecord(_ key: [UInt8]) -> Bool {

@@ -68,7 +68,7 @@ extension GroupDatabase {
         (try? ProposalPayload(decoding: payload))?.batch.forEach { operation in
             switch operation {
             case .put(let key, _), .delete(let key):
-                let id = CollectionID(key.prefix(4).reduce(0) { $0 << 8 | UInt32($1) })
+                let id = KeySpace.collection(startingKey: key)
                 if found == nil, catalog[id] != nil { found = id }
             case .deleteRange: break
             }
