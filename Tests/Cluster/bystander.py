@@ -42,7 +42,9 @@ class Bystander:
         self.words = [sys.executable, __file__, str(pause), uri, *databases]
 
     def __enter__(self):
-        self.process = subprocess.Popen(self.words, text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        # The kernel may divide processors by session. In the test's own it would wait behind hundreds of its threads.
+        self.process = subprocess.Popen(
+            self.words, text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
         assert self.process.stdout.readline() == "ready\n"
         return self
 

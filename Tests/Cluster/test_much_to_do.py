@@ -1013,6 +1013,33 @@ def test_F02_large_documents_whose_leader_is_killed_arrive_whole(beside, db):
     beside.cluster.wait_for_leaders()
 
 
+@pytest.mark.largest_documents
+def test_F12_large_documents_are_spread_whole_though_a_node_is_killed(beside, db):
+    documents = [{"_id": n, "text": random.Random(n).randbytes(5 * MIB)} for n in range(9)]
+    db.create_collection("large", placement="single").insert_many(documents)
+    home = int(beside.client.config.databases.find_one({"_id": "much"})["primary"][1:])
+    survivor = beside.cluster.wait_for_leaders()[home]
+    victim, client = survivor % 3 + 1, beside.cluster.node(survivor)
+    read = itertools.cycle(beside.pick_for_each_node())
+    beside.is_settled = False
+    with ThreadPoolExecutor(1) as pool:
+        spreading = pool.submit(client.admin.command, "shardCollection", "much.large", key={"_id": "hashed"})
+        # These small requests have the copy go in pieces, and pause.
+        end = time.monotonic() + 0.7
+        while time.monotonic() < end:
+            client[next(read)].stones.find_one({"_id": 0})
+        was_under_way = not spreading.done()
+        beside.cluster.run("kill", victim)
+        try:
+            spreading.result()
+            assert [client.much.large.find_one(n) == each for n, each in enumerate(documents)] == [True] * 9
+        finally:
+            beside.cluster.run("start", victim)
+            beside.cluster.wait_for_leaders()
+    assert db.command("validate", "large")["valid"]
+    in_time(was_under_way, "the copy was over before the kill")
+
+
 def test_F01_a_long_insertion_whose_leader_is_killed_between_its_parts_happens_once(beside, db):
     documents = db.create_collection("documents", placement="spread")
     victim = beside.cluster.wait_for_leaders()[1]
