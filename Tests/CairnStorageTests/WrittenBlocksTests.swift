@@ -78,6 +78,21 @@ import Testing
         try engine.close()
     }
 
+    @Test func F12_theCacheGrowsWithTheDataAndNotWithItsRewriting() throws {
+        let engine = try EngineFaultTests.filled(SimulatedFileSystem(seed: 1), options(), count: Self.count)
+        let once = engine.statistics.cacheBytes
+        for round in 1_000..<1_020 as Range<UInt64> {
+            var batch = WriteBatch()
+            batch.put(EngineFaultTests.key(1), [1])
+            try engine.apply(batch, at: Version(round), mark: round)
+            try engine.compactRange()
+            engine.janitor.sweep()
+        }
+        #expect(engine.statistics.cacheBytes < 4 * once)
+        #expect(try inMemory(engine) == Self.count)
+        try engine.close()
+    }
+
     @Test func aScrubReadsTheDiskWhateverIsInMemory() throws {
         let disk = SimulatedFileSystem(seed: 1)
         let engine = try EngineFaultTests.filled(disk, options(), count: Self.count)

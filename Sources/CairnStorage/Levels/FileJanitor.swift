@@ -8,6 +8,7 @@ import Synchronization
 final class FileJanitor: Sendable {
     private struct State {
         var paths: [String] = []
+        var blocks: [TableBlocks] = []
         var isScheduled = false
         var isClosed = false
     }
@@ -23,11 +24,13 @@ final class FileJanitor: Sendable {
         self.background = background
     }
 
-    func remove(_ paths: [String]) {
+    /// - Parameter blocks: of a table among them.
+    func remove(_ paths: [String], blocks: TableBlocks? = nil) {
         guard !paths.isEmpty else { return }
         let schedules = state.withLock { state in
             guard !state.isClosed else { return false }
             state.paths += paths
+            if let blocks { state.blocks.append(blocks) }
             defer { state.isScheduled = true }
             return !state.isScheduled
         }
@@ -43,9 +46,11 @@ final class FileJanitor: Sendable {
         sweeping.withLock { _ in
             let due = state.withLock { state in
                 defer { state = State(isClosed: state.isClosed || closes) }
-                return state.paths
+                return state
             }
-            for path in due { try? fileSystem.remove(path) }
+            for path in due.paths { try? fileSystem.remove(path) }
+            // What a damaged index does not name stays until the cache is full.
+            for blocks in due.blocks { try? blocks.retire() }
         }
     }
 }

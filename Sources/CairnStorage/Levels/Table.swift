@@ -26,8 +26,8 @@ final class Table: Sendable {
 
     deinit {
         // Closed first, so that it is the janitor who waits for the blocks to be freed.
-        opened.withLock { $0 = nil }
-        if isObsolete.load(ordering: .acquiring) { janitor.remove([path]) }
+        let blocks = opened.withLock { $0.take()?.blocks }
+        if isObsolete.load(ordering: .acquiring) { janitor.remove([path], blocks: blocks) }
     }
 
     var range: KeyRange { description.range }

@@ -37,6 +37,8 @@ public final class BlockCache: Sendable {
         var places = BlockPlaces()
         var slots: [Slot] = []
         var free: [Int] = []
+        /// Blocks of tables that are gone.
+        var retired: [Key] = []
         var hand = 0
         var bytes = 0
         var hits: UInt64 = 0
@@ -113,6 +115,8 @@ public final class BlockCache: Sendable {
         guard bytes <= room else { return }
         shard(of: key).shard.withLock { shard in
             guard shard.places.find(key) == nil else { return }
+            let kept = min(shard.bytes, room) - bytes
+            while shard.bytes > kept, let retired = shard.retired.popLast() { Self.evict(retired, &shard) }
             while shard.bytes + bytes > room { Self.evictOne(&shard) }
             let slot = Slot(key: key, block: block, bytes: bytes, isRecent: false, isFree: false)
             if let place = shard.free.popLast() {
@@ -126,6 +130,20 @@ public final class BlockCache: Sendable {
         }
     }
 
+    /// Has a block make way for the next one that comes, whether the cache is full or not. So a cache grows with the
+    /// data, and not with how often that is rewritten. To free it now would give pages back that are needed again soon.
+    func retire(_ key: Key) {
+        shard(of: key).shard.withLock { if $0.places.find(key) != nil { $0.retired.append(key) } }
+    }
+
+    private static func evict(_ key: Key, _ shard: inout Shard) {
+        guard let place = shard.places.remove(key)?.slot else { return }
+        shard.bytes -= shard.slots[place].bytes
+        shard.slots[place].isFree = true
+        shard.slots[place].block = []
+        shard.free.append(place)
+    }
+
     private static func evictOne(_ shard: inout Shard) {
         while true {
             if shard.hand >= shard.slots.count { shard.hand = 0 }
@@ -136,12 +154,7 @@ public final class BlockCache: Sendable {
                 shard.slots[place].isRecent = false
                 continue
             }
-            shard.places.remove(shard.slots[place].key)
-            shard.bytes -= shard.slots[place].bytes
-            shard.slots[place].isFree = true
-            shard.slots[place].block = []
-            shard.free.append(place)
-            return
+            return evict(shard.slots[place].key, &shard)
         }
     }
 

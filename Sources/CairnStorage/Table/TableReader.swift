@@ -162,6 +162,8 @@ final class TableReader: Sendable {
         TableIterator(self, cacheUse, mode: mode)
     }
 
+    var blocks: TableBlocks? { index.map { TableBlocks(fileID: fileID, index: $0, cache: cache) } }
+
     /// The index, positioned nowhere; nil if the table has no entries.
     func makeIndexIterator() throws(StorageError) -> BlockIterator? {
         guard let index else { return nil }
