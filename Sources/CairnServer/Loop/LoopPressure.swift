@@ -27,9 +27,9 @@ struct LoopPressure {
     }
 
     /// Takes in that the loop is about to carry out a read, the first of its turn or not.
-    mutating func beginRead(now: UInt64) {
+    mutating func beginRead(now: @autoclosure () -> UInt64) {
         if turnBegan == nil {
-            turnBegan = now
+            turnBegan = now()
             turns &+= 1
         }
         reads &+= 1
