@@ -1,6 +1,7 @@
 import CairnSimulator
-import CairnStorage
 import Testing
+
+@testable import CairnStorage
 
 /// Tables that pass the system's page cache leave what they are made of in the block cache, as far as it was in memory before.
 @Suite struct WrittenBlocksTests {
