@@ -49,6 +49,8 @@ final class FileJanitor: Sendable {
                 return state
             }
             for path in due.paths { try? fileSystem.remove(path) }
+            // Who closes may be an event loop.
+            guard !closes else { return }
             // What a damaged index does not name stays until the cache is full.
             for blocks in due.blocks { try? blocks.retire() }
         }

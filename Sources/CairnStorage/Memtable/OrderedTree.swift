@@ -506,6 +506,7 @@ struct TreeNode {
             high = min(high &+ step, count)
             step &*= 2
         }
+        if level <= 1 { prefetchHalvings(of: low..<high) }
         while low < high {
             let middle = (low &+ high) >> 1
             if self.prefix(at: middle) > prefix || entry(at: middle).compare(key, version) >= 0 {
@@ -516,6 +517,19 @@ struct TreeNode {
         }
         let isEqual = low < count && self.prefix(at: low) == prefix && entry(at: low).compare(key, version) == 0
         return (low, isEqual)
+    }
+
+    /// Has the processor fetch the entries that the next three halvings may look at: each lies on a page of its own.
+    private func prefetchHalvings(of slots: Range<Int>) {
+        @inline(__always)
+        func halve(_ low: Int, _ high: Int, then: (Int, Int) -> Void) {
+            guard low < high else { return }
+            let middle = (low &+ high) >> 1
+            entry(at: middle).prefetch()
+            then(low, middle)
+            then(middle &+ 1, high)
+        }
+        halve(slots.lowerBound, slots.upperBound) { halve($0, $1) { halve($0, $1) { _, _ in } } }
     }
 
     /// Makes room at `slot` for an entry; in an inner node also for the child behind it, which the caller sets.
