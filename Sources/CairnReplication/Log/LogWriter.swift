@@ -102,13 +102,14 @@ public final class LogWriter: Sendable {
             if let taken { return taken }
             if ends { return nil }
             if idle {
-                hasIdleWork = log.reclaimMore() || log.prepareSpare()
+                hasIdleWork = log.reclaimMore() || log.prepareSpare(isBusy: !isMarked)
             } else if isMarked {
                 bell.wait()
             } else if !bell.wait(milliseconds: Self.idleMilliseconds) {
                 // What goes wrong here goes wrong again with the next batch, whose owner hears of it.
                 try? log.markSynced()
                 isMarked = true
+                hasIdleWork = true
             }
         }
     }

@@ -219,9 +219,14 @@ extension SharedLog {
     /// Does a small part of getting a spare segment ready; false when there is nothing left to do.
     ///
     /// For the log thread while nobody waits: at most one mebibyte of zeros and a sync.
-    public func prepareSpare() -> Bool {
+    public func prepareSpare() -> Bool { prepareSpare(isBusy: false) }
+
+    /// - Parameter isBusy: whether the next batch is expected soon, and would wait behind the zeros.
+    func prepareSpare(isBusy: Bool) -> Bool {
         writer.withLock { state in
             guard options.fillsAhead, state.failure == nil else { return false }
+            let step = isBusy ? zerosDue(state) : Self.zerosAtOnce
+            guard step > 0 else { return false }
             do throws(FileError) {
                 if state.filling == nil {
                     guard state.spares.isEmpty, hasRoomForSpares else { return false }
@@ -231,7 +236,8 @@ extension SharedLog {
                     state.filling = (try fileSystem.createStream(path), path, 0)
                 }
                 guard let (file, path, bytes) = state.filling else { return false }
-                let part = min(UInt64(options.segmentBytes) - bytes, 1 << 20)
+                guard hasRoomForSpares else { throw FileError(.outOfSpace, .write, path: path) }
+                let part = min(UInt64(options.segmentBytes) - bytes, step)
                 try file.write([UInt8](repeating: 0, count: Int(part)), at: bytes)
                 try file.synchronizeData()
                 state.filling!.bytes += part
@@ -246,6 +252,16 @@ extension SharedLog {
             }
             return false
         }
+    }
+
+    private static let zerosAtOnce: UInt64 = 1 << 20
+
+    /// Between batches a spare only keeps a little ahead of the segment that it is to follow, in small steps while
+    /// those are enough. Filled in one go, it would delay every commit meanwhile.
+    private func zerosDue(_ state: WriterState) -> UInt64 {
+        let (filled, written) = (state.filling?.bytes ?? 0, state.segment.position)
+        guard state.spares.isEmpty, filled < written + written / 8 else { return 0 }
+        return filled + UInt64(options.segmentBytes / 4) < written ? Self.zerosAtOnce : Self.zerosAtOnce / 4
     }
 }
 
