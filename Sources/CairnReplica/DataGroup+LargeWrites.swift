@@ -14,16 +14,18 @@ extension DataGroup {
         guard group != .meta else { return nil }
         let awaitsPieces = waiting.isLarge && pacesPieces(of: waiting, at: now)
         let isShort = awaitsPieces || largeWritePace.hasBystander(at: now, groups: groupCount(of: waiting))
+        // The shares of all leaders may meet in one sync. The first is whole, so that a moderate write is not cut.
+        let leaders = isShort && waiting.isLarge ? min(groupCount(of: waiting), LargeWritePace.leadersMax) : 1
+        let time = isShort ? LargeWritePace.shortShareNanoseconds / UInt64(leaders) : LargeWritePace.shareNanoseconds
         var share = WriteShare(
-            now: readClock,
-            endsAt: now &+ (isShort ? LargeWritePace.shortShareNanoseconds : LargeWritePace.shareNanoseconds),
-            bytesMax: isShort ? LargeWritePace.shortShareBytes : .max, takesLargeDocument: takesLargeDocument)
+            now: readClock, endsAt: now &+ time,
+            bytesMax: isShort ? LargeWritePace.shortShareBytes / leaders : .max, takesLargeDocument: takesLargeDocument)
         (share.mayShip, share.awaitsPieces) = (largeWritePace.hasSeenSmallRequest(at: now), awaitsPieces)
         return share
     }
 
     private func groupCount(of waiting: Waiting) -> Int {
-        database.descriptor(of: waiting.request.collection)?.chunks.count ?? 1
+        max(1, database.descriptor(of: waiting.request.collection)?.chunks.count ?? 1)
     }
 
     /// Whether a write sends pieces, and has the time to leave room between them for somebody who came after it.
