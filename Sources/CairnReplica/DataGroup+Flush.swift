@@ -25,7 +25,7 @@ extension DataGroup {
     public var needsFlush: Bool {
         if !deliveries.isEmpty || canPropose || database.hasEndedTransactions { return true }
         if database.isLeading, room.hasHeld(through: database.appliedPosition) { return true }
-        if database.isLeading, room.waitsForTerm || mayGoOn || hasRoomForCrowded { return true }
+        if database.isLeading, hasParked || mayGoOn || hasRoomForCrowded { return true }
         return room.hasReads(through: appliedIndex)
     }
 
@@ -131,7 +131,7 @@ extension DataGroup {
     private var mayGoOn: Bool { room.countForTurn > 0 && !isPausing && !database.hasMuchUnderWay }
 
     /// Whether what waited may go on now. Whatever else the loop has done in this turn, something gets done.
-    private func hasTime(since began: UInt64) -> Bool {
+    func hasTime(since began: UInt64) -> Bool {
         clock.nanoseconds &- began < min(Self.flushNanoseconds, clock.share(at: began))
     }
 
@@ -193,7 +193,7 @@ extension DataGroup {
         interruption(of: waiting) ?? lateness(of: waiting) ?? refusalToGoOn(waiting)
     }
 
-    private func interruption(of waiting: Waiting) -> GroupFailure? {
+    func interruption(of waiting: Waiting) -> GroupFailure? {
         waiting.isInterrupted ? .error(QueryError(.interrupted, "operation was interrupted")) : nil
     }
 
@@ -206,19 +206,6 @@ extension DataGroup {
         }
     }
 
-    private func runParked() {
-        guard room.waitsForTerm, database.isLeading else { return }
-        let began = clock.nanoseconds
-        while hasTime(since: began), case let now = clock.nanoseconds, let waiting = room.nextForTerm(now: now) {
-            defer { clock.noteStep(since: now, waiting: room.countForTerm) }
-            if let reason = interruption(of: waiting) ?? lateness(of: waiting) {
-                finish(waiting, .failure(reason))
-            } else {
-                evaluate(waiting, isNew: false)
-            }
-        }
-    }
-
     /// Whether what was written since the last entry makes a whole one, which need not wait for more and may go now.
     public var hasFullEntry: Bool { openBytes >= options.batchBytes && canPropose }
 
@@ -227,7 +214,7 @@ extension DataGroup {
             throttledUntil == 0 || clock.nanoseconds >= throttledUntil
         else { return false }
         if openBytes >= options.batchBytes { return true }
-        guard let consensus else { return false }
+        guard let consensus, !gathersHerd else { return false }
         guard inFlight.count < options.entriesInFlight else { return false }
         return consensus.logBatchesInFlight < options.logBatchesInFlight
             || heldBackSince.map { clock.nanoseconds &- $0 >= Self.heldBackNanosecondsMax } ?? false
@@ -242,6 +229,7 @@ extension DataGroup {
             return
         }
         heldBackSince = nil
+        herdGathersUntil = comesBackToWrites ? clock.nanoseconds &+ Self.herdGatherNanoseconds : 0
         let now = UInt64(max(0, clock.wallMilliseconds))
         openBytes = 0
         while let proposal = takePackedProposal(nowMilliseconds: now) {

@@ -68,6 +68,10 @@ public final class DataGroup {
     var readsPutOff = FairQueue<CollectionID, ReadPutOff>()
     /// Whether those have their place among the loop's work.
     var comesBackToReads = false
+    /// The same for parked writes.
+    var comesBackToWrites = false
+    /// Until when the open proposal waits for more of those; 0 when it does not.
+    var herdGathersUntil: UInt64 = 0
     /// Answers to be given at the next flush.
     var deliveries: Deque<() -> Void> = []
     /// Entries of this term that are not applied, oldest first.
@@ -225,7 +229,7 @@ public final class DataGroup {
         if request.operation == .members { return completion(.success(members(consensus))) }
         // Whoever asks is about to read replicas that may not lead, and waits until they have applied what this answer
         // names.
-        if request.operation == .closeVersion { announcesCommits = true }
+        if request.operation == .closeVersion { (announcesCommits, herdGathersUntil) = (true, 0) }
         if request.transaction != nil || request.operation == .record, database.level < clusterLevel {
             database.record(clusterLevel)
         }
@@ -238,7 +242,7 @@ public final class DataGroup {
             return completion(.failure(refusal))
         } else if postpone(request, completion) {
             return
-        } else if database.isLeading, !room.waitsForTerm, !clock.isTurnOver {
+        } else if database.isLeading, mayBeginWrite(to: request.collection) {
             return evaluate(Waiting(request, clock.nanoseconds, completion), isNew: true)
         }
         let waiting = Waiting(request, clock.nanoseconds, completion)
@@ -388,6 +392,7 @@ public final class DataGroup {
     }
 
     private func hold(_ evaluation: Evaluation, _ waiting: Waiting) {
+        endGathering(unlessOfHerd: waiting.request)
         switch evaluation.outcome {
         case .answer(let answer):
             room.seat(waiting, until: .applied(evaluation.restsOn, answer: answer, wrote: evaluation.wrote))

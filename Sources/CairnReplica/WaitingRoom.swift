@@ -123,6 +123,8 @@ final class WaitingRoom {
 
     var waitsForTerm: Bool { !forTerm.isEmpty }
 
+    func waitsForTerm(in collection: CollectionID) -> Bool { forTerm.hasLane(collection) }
+
     var countForTerm: Int { forTerm.count }
 
     func nextForTerm(now: UInt64) -> Waiting? { forTerm.popNext(now: now) }

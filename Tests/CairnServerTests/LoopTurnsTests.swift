@@ -77,8 +77,8 @@ import Testing
         try await group.shutdownGracefully()
     }
 
-    @Test(arguments: [(1_000, 500, true), (1_000, 10, false), (30, 500, false)] as [(UInt64, Int, Bool)])
-    func F08_onlyManyCostlyStepsAreAHerd(microseconds: UInt64, waiting: Int, isHerd: Bool) {
+    @Test(arguments: [(1_000, 10, true), (1_000, 4, false), (10, 500, true), (10, 30, false)] as [(UInt64, Int, Bool)])
+    func F08_aHerdIsManyStepsThatTogetherTakeMilliseconds(microseconds: UInt64, waiting: Int, isHerd: Bool) {
         var (watch, now) = (HerdWatch(), UInt64(0))
         for step in 1...200 {
             // Now and then the loop loses its processor.
@@ -88,6 +88,33 @@ import Testing
         }
         #expect(watch.hasHerd(at: now) == isHerd)
         #expect(!watch.hasHerd(at: now + HerdWatch.memoryNanoseconds))
+    }
+
+    @Test func F08_aHerdsShareComesBehindTheTasksOfARequest() async throws {
+        let eventLoop = MultiThreadedEventLoopGroup.singleton.next()
+        let tasksBefore: Int = try await eventLoop.flatSubmit {
+            let turns = LoopTurns(eventLoop: eventLoop, histogram: HoldHistogram())
+            turns.firstDelay = .zero
+            turns.herdWatch.noteStep(from: 0, to: .max / 2, waiting: 1_000)
+            let done = eventLoop.makePromise(of: Int.self)
+            var tasks = 0
+            func step() {
+                tasks += 1
+                if tasks < 5 { eventLoop.assumeIsolated().execute(step) }
+            }
+            turns.afterOthers { done.succeed(tasks) }
+            step()
+            return done.futureResult
+        }.get()
+        #expect(tasksBefore == 5)
+    }
+
+    @Test func F08_eachChainHasAShortShareWithinThatOfTheTurn() {
+        let turns = LoopTurns(eventLoop: MultiThreadedEventLoopGroup.singleton.next(), histogram: HoldHistogram())
+        var chains = [LoopTurns.Chain](repeating: .init(), count: 3)
+        let steps: [(chain: Int, microseconds: UInt64)] = [(0, 1), (0, 200), (0, 300), (1, 400), (2, 4_000)]
+        let areOver = steps.map { turns.isOver(for: &chains[$0.chain], now: $0.microseconds * 1_000) }
+        #expect(areOver == [false, false, true, false, true])
     }
 
     @Test func whatOneShareLeavesWaitsBehindTheSharesOfOthers() async throws {

@@ -86,6 +86,27 @@ struct JointReadTests {
         }
     }
 
+    @Test func F08_aHerdSharesFewRounds() async throws {
+        try await fill(6)
+        cluster.clock.isBesideHerd = true
+        cluster.clock.nanosecondsOfReading = 100_000
+        let count = 120
+        // Half of them come at once, and the others one by one while those are read.
+        var arrivals: UInt64 = 0
+        cluster.delays = { request, _ in
+            guard !request.groups.isEmpty else { return nil }
+            arrivals += 1
+            return arrivals <= 60 ? nil : (arrivals - 60) * 1_000_000
+        }
+        let find = ClientCommand(
+            name: "find", database: "test", body: ["find": "things", "sort": ["c": -1], "limit": 1], sequences: [],
+            session: nil)
+        for reply in try await cluster.runTogether(Array(repeating: find, count: count)) {
+            #expect(reply["cursor"]?.asDocument?["firstBatch"]?.asArray?.map { $0.asDocument?["c"] } == [.int32(5)])
+        }
+        #expect(observed.joint == count && observed.closed <= 6 * 10)
+    }
+
     @Test func findWhatAnIndexWithArraysInOneGroupHides() async throws {
         try await fill(60)
         try await index([("list", ["list": 1])])

@@ -52,6 +52,17 @@ import Testing
         #expect(simulation.safety.entriesWithGaps > 0 || simulation.safety.entriesApplied < 1_000)
     }
 
+    @Test(arguments: Seeds.range(count: environment["CAIRN_SEEDS"] == nil ? 12 : count))
+    func F10_writesThatWaitInAHerdKeepThePromises(seed: UInt64) {
+        var random = SeededGenerator(seed: seed)
+        var plan = Plan(drawnFrom: &random)
+        plan.hasHerds = true
+        if seed % 4 == 1 { (plan.streams, plan.transactions, plan.clients, plan.wallJumps) = (true, true, 2, false) }
+        let simulation = Simulation(seed: seed, plan: plan)
+        if Seeds.only != nil { simulation.onTrace = { print($0) } }
+        #expect(simulation.run() == nil, "CAIRN_SEED=\(seed): \(plan)")
+    }
+
     @Test(.enabled(if: soaks))
     func promisesAreKeptForAsLongAsItTakes() throws {
         try SeededRuns("WholeNodeSimulation", count: 1).forEach(Self.run)

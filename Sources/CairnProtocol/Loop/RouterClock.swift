@@ -18,6 +18,9 @@ public protocol RouterClock: AnyObject {
     /// After how many nanoseconds a turn is over.
     func share(at now: UInt64) -> UInt64
 
+    /// Whether many costly steps wait. They are then done only in ``afterOthers(_:)``, once in a turn.
+    func hasHerd(at now: UInt64) -> Bool
+
     /// Notes a step that was taken from a queue in which so many still wait. Many costly ones make turns shorter.
     func noteStep(since began: UInt64, waiting: Int)
 
@@ -39,6 +42,8 @@ extension RouterClock {
     public var isTurnOver: Bool { false }
 
     public func share(at now: UInt64) -> UInt64 { .max }
+
+    public func hasHerd(at now: UInt64) -> Bool { false }
 
     public func noteStep(since began: UInt64, waiting: Int) {}
 

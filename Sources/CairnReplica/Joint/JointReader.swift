@@ -24,11 +24,15 @@ public final class JointReader {
     private var isReading = false
     /// Whether a round is under way, or about to begin.
     private var isAsking = false
+    /// Whether one of those that wait has no reads of its collection ahead of it.
+    private var hasNewcomer = false
     /// The newest version that a leader had, when that was newer than what it was to close.
     private var newest = Version(rawValue: 0)
 
     /// Reads that have not begun; one more is refused, and its router asks the groups.
     private static let waitingMax = 10_000
+    /// So many reads of a herd keep the loop busy while a round is under way.
+    private static let dueForRound = 32
     /// How long a round may take. Who waited in vain asks the leaders, which have more patience.
     private static let patienceNanoseconds: UInt64 = 100_000_000
     /// Long enough for the loop to look at its connections.
@@ -93,7 +97,8 @@ public final class JointReader {
             }
         }
         waiting.append(Waiting(request: request, completion: completion))
-        guard !isAsking else { return }
+        if !due.hasLane(request.collection) { hasNewcomer = true }
+        guard !isAsking, wantsRound else { return }
         isAsking = true
         // Once all that has arrived with this turn of the loop is here.
         clock.schedule(afterNanoseconds: 0) { [weak self] in self?.begin() }
@@ -101,9 +106,15 @@ public final class JointReader {
 
     // MARK: - Rounds
 
+    /// A herd's reads gain nothing by a version while many are ahead of them, and each round is work for all leaders.
+    private var wantsRound: Bool {
+        !waiting.isEmpty && (hasNewcomer || due.count <= Self.dueForRound || !clock.hasHerd(at: clock.nanoseconds))
+    }
+
     private func begin() {
-        isAsking = !waiting.isEmpty
+        isAsking = wantsRound
         guard isAsking else { return }
+        hasNewcomer = false
         let round = Round(waiting, deadline: clock.nanoseconds + Self.patienceNanoseconds)
         waiting = []
         closeVersion(for: round)
@@ -170,6 +181,10 @@ public final class JointReader {
     /// took, or a busy loop would leave them one in each turn.
     private func pause() {
         let began = clock.nanoseconds
+        // A timer would come between any two steps of another request.
+        if clock.hasHerd(at: began) {
+            return clock.afterOthers { [self] in read(forNanoseconds: clock.share(at: began)) }
+        }
         let goOn = { [self] in
             let now = clock.nanoseconds
             read(forNanoseconds: min(now &- began, clock.share(at: now)))
@@ -188,6 +203,7 @@ public final class JointReader {
             now = clock.nanoseconds
             if now &- began >= time { break }
         }
+        if !isAsking { begin() }
         isReading = !due.isEmpty
         if isReading { pause() }
     }

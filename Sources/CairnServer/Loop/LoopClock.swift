@@ -72,6 +72,8 @@ final class LoopClock: RouterClock {
 
     func share(at now: UInt64) -> UInt64 { turns.share(at: now) }
 
+    func hasHerd(at now: UInt64) -> Bool { turns.herdWatch.hasHerd(at: now) }
+
     func noteStep(since began: UInt64, waiting: Int) {
         turns.herdWatch.noteStep(from: began, to: nanoseconds, waiting: waiting)
     }

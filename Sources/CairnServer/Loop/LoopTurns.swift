@@ -1,5 +1,6 @@
 import CairnReplica
 import DequeModule
+import Glibc
 import NIOCore
 import NIOPosix
 import Synchronization
@@ -18,8 +19,11 @@ import Synchronization
 final class LoopTurns {
     /// How long work may keep the loop to itself.
     static let nanosecondsMax: UInt64 = 3_000_000
-    /// The same beside a herd; see ``HerdWatch``.
-    private static let herdNanosecondsMax: UInt64 = 500_000
+    /// After how long a turn is overdue, as a rule and beside a herd.
+    private static let overdueNanoseconds: UInt64 = 15_000_000
+    private static let herdOverdueNanoseconds: UInt64 = 2_500_000
+    /// A small request is a chain of tasks, each behind all that are due: its steps, a flush, a write to a socket.
+    private static let tasksOfRequest = 6
 
     private let eventLoop: any EventLoop
     /// When the present turn began to work; 0 while it has not.
@@ -74,7 +78,7 @@ final class LoopTurns {
     }
 
     /// How long work may keep the loop to itself at present.
-    func share(at now: UInt64) -> UInt64 { herdWatch.hasHerd(at: now) ? Self.herdNanosecondsMax : Self.nanosecondsMax }
+    func share(at now: UInt64) -> UInt64 { herdWatch.hasHerd(at: now) ? herdWatch.share : Self.nanosecondsMax }
 
     /// Whether the turn has had its share, so that what can wait has to.
     func isOver(now: UInt64) -> Bool {
@@ -86,12 +90,25 @@ final class LoopTurns {
     /// It is well past the share: requests that are taken in together go into one log entry.
     func isOverdue(now: UInt64) -> Bool {
         begin(now: now)
-        return isObserved && now &- began > 5 * share(at: now)
+        let bound = herdWatch.hasHerd(at: now) ? Self.herdOverdueNanoseconds : Self.overdueNanoseconds
+        return isObserved && now &- began > bound
     }
 
     /// The same for the calling loop.
     static var isOverdueHere: Bool {
         unsafe ofThread.currentValue?.isOverdue(now: LoopClock.monotonicNanoseconds) == true
+    }
+
+    /// Steps of which each begins the next, as the requests do that a client has sent without waiting for answers.
+    struct Chain {
+        fileprivate var turn = UInt64.max
+        fileprivate var began: UInt64 = 0
+    }
+
+    /// Whether the next step of `chain` has to wait for another turn. A chain is a herd, and has the share of one.
+    func isOver(for chain: inout Chain, now: UInt64) -> Bool {
+        if chain.turn != number { chain = Chain(turn: number, began: now) }
+        return isOver(now: now) || now &- chain.began > HerdWatch.shareNanoseconds
     }
 
     /// Runs `work` once the loop has looked at its sockets and timers, and what waited before it has had its turn.
@@ -198,7 +215,15 @@ final class LoopTurns {
         }
     }
 
-    private func goOn() {
+    /// With a backlog or a herd the loop first finishes what its sockets have brought, and then offers its processor:
+    /// it never sleeps now, and the log's thread would wait for the kernel's next tick.
+    private func goOn(behind tasks: Int = tasksOfRequest) {
+        if !backlog.isEmpty || herdWatch.hasHerd(at: LoopClock.monotonicNanoseconds) {
+            isScheduled = true
+            if tasks > 0 { return eventLoop.assumeIsolated().execute { self.goOn(behind: tasks - 1) } }
+            sched_yield()
+        }
+        isScheduled = false
         let first = forNextTurn
         forNextTurn = []
         for work in first { work() }

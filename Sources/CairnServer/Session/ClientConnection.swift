@@ -52,6 +52,7 @@ final class ClientConnection {
     var isProceeding = false
     /// Whether those have a place in the loop's backlog.
     var isPutOff = false
+    var chain = LoopTurns.Chain()
     /// Whether the client is gone. Writes that it has sent are carried out all the same.
     var isClosed = false
     /// Whether it is closed and still counts against the node's limit.

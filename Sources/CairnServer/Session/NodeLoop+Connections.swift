@@ -255,7 +255,9 @@ extension NodeLoop {
         connection.isAnswering = false
         connection.task = nil
         releaseRoom(of: connection)
-        if !connection.waiting.isEmpty, clock.isTurnOver { return proceedInNextTurn(on: connection) }
+        if !connection.waiting.isEmpty, clock.turns.isOver(for: &connection.chain, now: clock.nanoseconds) {
+            return proceedInNextTurn(on: connection)
+        }
         proceed(on: connection)
     }
 

@@ -22,6 +22,14 @@ final class TestClock: RouterClock {
         timers.append((nanoseconds + delay, order, work))
     }
 
+    /// Whether the loop works off a herd: each turn is over when a request comes, and shares are short.
+    var isBesideHerd = false { didSet { isTurnOver = isBesideHerd } }
+    var isTurnOver = false
+
+    func hasHerd(at now: UInt64) -> Bool { isBesideHerd }
+
+    func share(at now: UInt64) -> UInt64 { isBesideHerd ? 250_000 : .max }
+
     /// Moves to the next timer and runs it; false when there is none.
     func advanceToNextTimer() -> Bool {
         guard

@@ -54,6 +54,15 @@ final class ProcessClock: RouterClock {
         }
     }
 
+    func hasHerd(at now: UInt64) -> Bool { process.map { !$0.hasEnded && $0.simulation.plan.hasHerds } ?? false }
+
+    /// Work takes no time here, so chance says when a share is over.
+    var isTurnOver: Bool { hasHerd(at: 0) && process?.machine.random.oneIn(2) == true }
+
+    func share(at now: UInt64) -> UInt64 { isTurnOver ? 0 : .max }
+
+    func afterOthers(_ work: @escaping () -> Void) { schedule(afterNanoseconds: hasHerd(at: 0) ? 1_000_000 : 0, work) }
+
     /// Lets all timers go off. True if there were any.
     func fireAll() -> Bool {
         let due = timers.sorted { $0.key < $1.key }

@@ -37,6 +37,8 @@ struct Plan {
     // How the nodes are set up.
     var smallLogs = false
     var defersReads = false
+    /// Whether loops behave as beside a herd: writes are parked, and a turn has time for one or two steps.
+    var hasHerds = false
     var tabletsHaveWAL = true
     var encrypts = false
     /// Whether collections begin whole in one group and are spread while clients work.
