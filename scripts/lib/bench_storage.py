@@ -90,6 +90,13 @@ def run(command, environment):
     return output, usage.ru_maxrss * 1024, usage.ru_oublock * 512
 
 
+def forget_pages(program):
+    """Takes a program out of the page cache: one that was just linked counts megabytes more of itself as memory."""
+    with open(program, "rb") as file:
+        os.fsync(file.fileno())
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
 def folder_bytes(folder):
     return sum(path.stat().st_blocks * 512 for path in folder.rglob("*") if path.is_file())
 
@@ -159,6 +166,8 @@ def main():
     folder = pathlib.Path(os.environ.get("CAIRN_BENCH_DIR", arguments.root / ".cairn-bench"))
     peer = Cairn(name="before", program=arguments.before.resolve()) if arguments.before else RocksDB()
     engines = {"cairn": Cairn(), "peer": peer, "encrypted": Cairn(encrypted=True)}
+    for build in (engines["cairn"], peer) if arguments.before else ():
+        forget_pages(build.program)
     results, in_turns = {}, {}
     done, total = 0, rounds * len(sizes) * len(engines)
     try:
