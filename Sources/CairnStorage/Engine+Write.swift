@@ -175,6 +175,7 @@ extension Engine {
     static func insert(_ batch: WriteBatch, _ version: UInt64, into memtable: any Memtable) {
         guard batch.rangeDeletions > 0 else {
             if batch.isMostlyLongValues { return memtable.insert(sharing: batch, version: version) }
+            memtable.prepare(for: batch, version: version)
             batch.forEachBorrowed { _, kind, key, value in memtable.insert(kind, key, value, version: version) }
             return
         }

@@ -1,3 +1,7 @@
+#if canImport(Glibc)
+    import Glibc
+#endif
+
 /// Memory that only grows, handed out from chunks and given back all at once.
 ///
 /// Addresses stay valid until the arena goes. The first chunk is small, because a node hosts many engines of which most are
@@ -16,7 +20,9 @@ struct Arena: ~Copyable {
     private var chunks: [Chunk] = []
     private let reserve: ChunkReserve?
     private var next: UnsafeMutableRawPointer
+    /// What is left of the last chunk: bytes that are ready, and behind them those that may have no pages yet.
     private var remaining = 0
+    private var unmapped = 0
     /// Bytes taken from the system.
     private(set) var reservedBytes = 0
     /// Bytes handed out.
@@ -51,13 +57,34 @@ struct Arena: ~Copyable {
     }
 
     private mutating func grow(_ byteCount: Int) {
+        if byteCount > remaining + unmapped { addChunk(byteCount) }
+        let more = min(unmapped, max(byteCount - remaining, Self.mappedAtOnce))
+        if more > 0 { Self.mapPages(at: UInt(bitPattern: unsafe next + remaining), byteCount: more) }
+        remaining += more
+        unmapped -= more
+    }
+
+    private static let mappedAtOnce = 32 << 10
+
+    /// One system call costs less than a fault for each page. It changes no byte; where it fails, the faults come.
+    private static func mapPages(at address: UInt, byteCount: Int) {
+        #if canImport(Glibc)
+            // MADV_POPULATE_WRITE, since Linux 5.14.
+            let (populate, slack) = (Int32(23), address % UInt(getpagesize()))
+            _ = unsafe madvise(UnsafeMutableRawPointer(bitPattern: address - slack), byteCount + Int(slack), populate)
+        #endif
+    }
+
+    private mutating func addChunk(_ byteCount: Int) {
         let usual = min(Self.firstChunkBytes << min(chunks.count, 10), Self.chunkBytesMax)
         let size = max(usual, byteCount)
         let spare = unsafe size == Self.chunkBytesMax ? reserve?.take() : nil
         let address = unsafe spare ?? UnsafeMutableRawPointer.allocate(byteCount: size, alignment: 16)
         unsafe chunks.append(Chunk(address: address, byteCount: size))
         unsafe next = address
-        remaining = size
+        // The small chunks of an idle engine are to stay without pages.
+        unmapped = unsafe spare == nil && size == Self.chunkBytesMax ? size : 0
+        remaining = size - unmapped
         reservedBytes += size
     }
 }

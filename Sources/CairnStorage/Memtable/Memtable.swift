@@ -6,6 +6,9 @@ protocol Memtable: AnyObject, Sendable {
     /// Adds a batch without range deletions, and keeps its bytes instead of copying its long values.
     func insert(sharing batch: WriteBatch, version: UInt64)
 
+    /// A hint that the operations of `batch` are inserted next. It changes nothing.
+    func prepare(for batch: WriteBatch, version: UInt64)
+
     /// Adds a range deletion.
     func insert(_ tombstone: RangeTombstone)
 

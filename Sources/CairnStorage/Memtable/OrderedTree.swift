@@ -42,7 +42,10 @@ struct TreeEntry {
 
     /// Has the processor fetch the header and the beginning of the key.
     @inline(__always)
-    func prefetch() { unsafe cairn_prefetch(address) }
+    func prefetch() {
+        unsafe cairn_prefetch(address)
+        unsafe cairn_prefetch(address + 40)
+    }
 
     /// Key order, and within a key the newest version first.
     @inline(__always)
@@ -245,6 +248,20 @@ struct OrderedTree: ~Copyable {
             entries[index] = entry
         }
         return entries
+    }
+
+    /// Has the processor fetch what the insertions of a batch will look at, level by level and for all keys together.
+    func prefetchPlaces(of batch: WriteBatch, version: UInt64) {
+        guard let root, root.level > 0 else { return }
+        var nodes = [TreeNode](repeating: root, count: batch.count)
+        for _ in 0..<root.level {
+            batch.forEachBorrowed { index, _, key, _ in
+                let found = nodes[index].search(key, version)
+                nodes[index] = nodes[index].child(at: found.isEqual ? found.slot &+ 1 : found.slot)
+                nodes[index].prefetchLeaf()
+            }
+            batch.forEachBorrowed { index, _, key, _ in nodes[index].prefetchEntry(near: key) }
+        }
     }
 
     /// About how many entries come before `key`, as if the nodes of a level were equally full. What two keys of one leaf have
@@ -489,18 +506,13 @@ struct TreeNode {
             if order < 0 { return (count, false) }
         }
         let prefix = key.prefix64(at: sharedCount)
-        var low = 0
-        var high = count
-        while low < high {
-            let middle = (low &+ high) >> 1
-            if self.prefix(at: middle) < prefix { low = middle &+ 1 } else { high = middle }
-        }
+        var low = firstSlot(notBelow: prefix)
         if low == count || self.prefix(at: low) != prefix { return (low, false) }
         // Some entries have the same eight bytes; most often it is one, so the first is looked at before halving.
         let order = entry(at: low).compare(key, version)
         if order >= 0 { return (low, order == 0) }
         low &+= 1
-        high = low
+        var high = low
         var step = 1
         while high < count, self.prefix(at: high) == prefix {
             high = min(high &+ step, count)
@@ -517,6 +529,25 @@ struct TreeNode {
         }
         let isEqual = low < count && self.prefix(at: low) == prefix && entry(at: low).compare(key, version) == 0
         return (low, isEqual)
+    }
+
+    @inline(__always)
+    private func firstSlot(notBelow prefix: UInt64) -> Int {
+        var (low, high) = (0, count)
+        while low < high {
+            let middle = (low &+ high) >> 1
+            if self.prefix(at: middle) < prefix { low = middle &+ 1 } else { high = middle }
+        }
+        return low
+    }
+
+    /// Has the processor fetch the entry that a search for `key` compares first, if it compares any.
+    @inline(__always)
+    func prefetchEntry(near key: BorrowedBytes) {
+        guard key.count >= sharedCount else { return }
+        let prefix = key.prefix64(at: sharedCount)
+        let slot = firstSlot(notBelow: prefix)
+        if slot < count, self.prefix(at: slot) == prefix { entry(at: slot).prefetch() }
     }
 
     /// Has the processor fetch the entries that the next three halvings may look at: each lies on a page of its own.

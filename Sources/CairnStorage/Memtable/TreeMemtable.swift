@@ -57,6 +57,12 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
         }
     }
 
+    func prepare(for batch: WriteBatch, version: UInt64) {
+        // A long batch mostly stays in a few places, which its first keys bring into the processor's cache.
+        guard (3...32).contains(batch.count) else { return }
+        lock.withLock { _ in tree.prefetchPlaces(of: batch, version: version) }
+    }
+
     func insert(sharing batch: WriteBatch, version: UInt64) {
         batch.forEach { operation in
             if case .put(_, let value) = operation, value.count >= WriteBatch.longValueBytes { lentValues.keep(value) }
