@@ -27,7 +27,9 @@ extension DataGroup {
         guard hasParked, database.isLeading else { return }
         let began = clock.nanoseconds
         while hasTime(since: began), case let now = clock.nanoseconds, let waiting = room.nextForTerm(now: now) {
-            defer { clock.noteStep(since: now, waiting: room.countForTerm) }
+            // Bulk writes have a pace of their own, so it takes eight times as many of them to make a herd.
+            let divisor = waiting.request.documents.count > 1 ? 8 : 1
+            defer { clock.noteStep(since: now, waiting: room.countForTerm / divisor) }
             if let reason = interruption(of: waiting) ?? lateness(of: waiting) {
                 finish(waiting, .failure(reason))
             } else {
