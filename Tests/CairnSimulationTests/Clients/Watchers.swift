@@ -170,8 +170,11 @@ private final class Watcher {
             guard !exchange(&isAnswered, with: true) else { return }
             guard let cursor = reply?["cursor"]?.asDocument else {
                 simulation.trace("\(body) at \(node) → \(reply ?? [:])")
-                // Lost cursors and groups out of reach, and nothing else.
-                if let reply, reply["code"] != 6, reply["code"] != 43 { simulation.fail("streams: \(body) → \(reply)") }
+                // Lost cursors, groups out of reach, and no room to open a stream; one that is open has to wait.
+                let hasNoRoom = simulation.plan.fullDisks && body["aggregate"] != nil && reply?["code"] == 14031
+                if let reply, reply["code"] != 6, reply["code"] != 43, !hasNoRoom {
+                    simulation.fail("streams: \(body) → \(reply)")
+                }
                 return simulation.schedule(after: 20_000_000) { then(nil) }
             }
             let batch = cursor["nextBatch"]?.asArray?.compactMap(\.asDocument) ?? []
