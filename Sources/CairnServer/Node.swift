@@ -46,6 +46,7 @@ public final class Node: Service {
         let files = FileDescriptorLimit.raise()
         // Two a tablet, a few for tables that are read, and one a connection.
         let wanted = 4 * (configuration.dataGroups + 1) + configuration.connectionsMax + 100
+        FileDescriptorLimit.reserve(min(files, wanted))
         if files < wanted {
             shared.logger.notice(
                 "the process may not open as many files as it might want to; raise its limit of open files",

@@ -677,6 +677,9 @@ def test_F08_a_thundering_herd(beside, db):
         beside.cluster.run("down")
         beside.cluster.run("up")
         beside.is_settled = False
+    # The kernel would hold a loop for tens of milliseconds whenever it has to enlarge the table of descriptors.
+    for process in beside.processes():
+        assert int((process / "status").read_text().split("FDSize:")[1].split()[0]) >= count
     addresses = itertools.cycle(beside.cluster.addresses)
     with beside.bystander(f"{count} connections at once"), contextlib.ExitStack() as stack:
         herd = [ask_without_reading(next(addresses), {"hello": 1}) for _ in range(count)]
