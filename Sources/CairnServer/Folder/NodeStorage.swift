@@ -289,6 +289,7 @@ final class NodeStorage: Sendable {
 private final class LoopLogSink: LogSink {
     /// More than the shares of a bulk write come to.
     private static let longBatchBytes = 8 << 20
+    private static let shortBatchBytes = 1..<4_096
 
     private let writer: LogWriter
     private let rightOfWay: RightOfWay
@@ -306,6 +307,7 @@ private final class LoopLogSink: LogSink {
         let (id, loop, logger) = (batch.id, loop, logger)
         let way = batch.payloadBytes >= Self.longBatchBytes ? rightOfWay : nil
         way?.take()
+        if Self.shortBatchBytes.contains(batch.payloadBytes) { rightOfWay.noteShortCommit() }
         writer.submit(batch) { result in
             way?.giveBack()
             switch result {

@@ -7,33 +7,51 @@ import Synchronization
 /// for as long as they take, and every commit of that time comes late. So a writer of tables takes a share of the disk's
 /// time only (``EngineOptions/backgroundDiskShare``), measured by how long its own writes take, and less patience the more
 /// others depend on its end.
+///
+/// Long values take no time to merge, so that their tables would have all of the disk as soon as there are arrears.
+/// Beside short commits they keep to their share for longer, and the large writes that bring them wait instead.
 struct WritePace {
-    /// So much is read at once.
+    /// So much is read or written at once, as a rule and of long blocks beside short commits.
     static let pieceBytes = 1 << 20
+    static let shortPieceBytes = 256 << 10
+    static let longBlockBytes = 64 << 10
+
+    /// Whether the block at hand has ``longBlockBytes`` or more.
+    var isAtLongBlock = false
 
     /// Of the disk's time, above 0 and up to 1.
     private let share: Double
     /// From 0, nobody needs the tables soon, to 1, somebody waits for them.
     private let urgency: () -> Double
+    /// See ``Engine/writePressure``. It begins where the urgency is full; at a half, no large document is taken.
+    private let pressure: () -> Double
     /// Waits for so many seconds, or until there is a hurry.
     private let rest: (Double) -> Void
     private let rightOfWay: RightOfWay?
     private var lastEnd: ContinuousClock.Instant?
 
     init(
-        share: Double, rightOfWay: RightOfWay? = nil, urgency: @escaping () -> Double, rest: @escaping (Double) -> Void
+        share: Double, rightOfWay: RightOfWay? = nil, urgency: @escaping () -> Double,
+        pressure: @escaping () -> Double = { 1 }, rest: @escaping (Double) -> Void
     ) {
         self.share = share
         self.rightOfWay = rightOfWay
         self.urgency = urgency
+        self.pressure = pressure
         self.rest = rest
     }
+
+    private var sparesShortCommits: Bool { isAtLongBlock && rightOfWay?.expectsShortCommit == true }
+
+    var bytesAtOnce: Int { sparesShortCommits ? Self.shortPieceBytes : Self.pieceBytes }
 
     /// Notes a write that began at `start` and has just ended, and waits until the next one may begin.
     mutating func wrote(since start: ContinuousClock.Instant) {
         let end = ContinuousClock.now
         let making = lastEnd.map { max(0, (start - $0).inSeconds) } ?? 0
-        let pause = Self.pause(after: (end - start).inSeconds, making: making, share: share, urgency: urgency())
+        let pause = Self.pause(
+            after: (end - start).inSeconds, making: making, share: share,
+            urgency: sparesShortCommits ? min(urgency(), 2 * pressure()) : urgency())
         if pause > 0 { rest(pause) }
         rightOfWay?.giveWay()
         lastEnd = ContinuousClock.now
@@ -46,9 +64,10 @@ struct WritePace {
         bytes.reserveCapacity(count)
         while bytes.count < count {
             var pace = self
+            pace.isAtLongBlock = true
             let start = ContinuousClock.now
             let piece = try file.read(
-                at: offset + UInt64(bytes.count), count: min(Self.pieceBytes, count - bytes.count))
+                at: offset + UInt64(bytes.count), count: min(pace.bytesAtOnce, count - bytes.count))
             pace.wrote(since: start)
             bytes += piece
         }
@@ -80,7 +99,7 @@ extension Engine {
         guard options.backgroundDiskShare < 1 else { return nil }
         return WritePace(
             share: options.backgroundDiskShare, rightOfWay: options.rightOfWay, urgency: { self.urgency(of: kind) },
-            rest: rest)
+            pressure: { self.writePressure }, rest: rest)
     }
 
     /// Nil where background work may have a whole processor.

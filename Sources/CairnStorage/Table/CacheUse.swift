@@ -4,6 +4,8 @@ enum CacheUse {
     case full
     /// It takes blocks from there, and leaves none: for whoever comes by once.
     case passing
+    /// As `passing`, and long blocks come from the disk at the pace of a merge that has yet to begin.
+    case planning(MergedBlocks)
     /// As `passing`, for a merge: what it writes takes the place of what it reads.
     case merging(MergedBlocks)
     /// It reads everything from the disk, as a scrub does.

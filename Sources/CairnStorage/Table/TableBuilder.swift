@@ -35,7 +35,6 @@ struct TableBuilder {
     private var pendingHandle: BlockHandle?
 
     private static let writeBytes = 256 << 10
-    private static let pieceBytes = 1 << 20
     /// What a table's blocks may decode to: a value's limit and its key's, and the room around them.
     static let blockBytesMax = WriteBatch.valueBytesMax + 4 * WriteBatch.keyBytesMax
 
@@ -147,6 +146,7 @@ struct TableBuilder {
             // All versions of a key are in one table, so those of a long value make an upper level gigabytes long.
             if Snappy.estimatedShare(of: block.bytes[...]) <= 0.5 { codec.compression = options.compression }
         }
+        pace?.isAtLongBlock = block.bytes.count >= WritePace.longBlockBytes
         guard block.bytes.count >= Self.writeBytes, codec.compression == .none, sealer == nil else {
             return try write(block.bytes, codec)
         }
@@ -199,7 +199,7 @@ struct TableBuilder {
     private mutating func put(_ bytes: [UInt8]) throws(FileError) {
         var done = 0
         while done < bytes.count {
-            let piece = done..<min(bytes.count, done + Self.pieceBytes)
+            let piece = done..<min(bytes.count, done + (pace?.bytesAtOnce ?? WritePace.pieceBytes))
             let start = ContinuousClock.now
             try unsafe file.write(bytes.span.bytes.extracting(piece), at: written)
             pace?.wrote(since: start)
