@@ -18,6 +18,11 @@ import Testing
 
     deinit { try? disk.removeTree(folder) }
 
+    @Test(arguments: [(20, 1, 1_000), (700, 1, 5_600), (700, 32, 2_800), (2_000, 128, 2_000), (90_000, 1, 10_000)])
+    func F02_stepsLeaveMostOfTheDiskUnlessFilesGather(took: Int, files: Int, pause: Int) {
+        #expect(GradualDeletion.pause(afterStepOf: UInt64(took), waiting: files) == UInt64(pause))
+    }
+
     private func waitForDeletions() async {
         await withCheckedContinuation { done in GradualDeletion.queue.async { done.resume() } }
     }

@@ -17,7 +17,9 @@ enum GradualDeletion {
     private static let waitingOfStep = 32
     /// With more files waiting, a thread that may wait takes the steps itself.
     private static let waitingMax = 128
-    /// A pause is as long as its step, within these microseconds.
+    /// A pause is so many times as long as its step, and one less for each so many files that wait.
+    private static let pauseFactor = 8
+    /// In microseconds.
     private static let pauses: ClosedRange<UInt64> = 1_000...10_000
     /// For the owner of a file who removes it first and closes it then.
     private static let patienceMicroseconds: useconds_t = 100_000
@@ -89,8 +91,15 @@ enum GradualDeletion {
             let began = DispatchTime.now().uptimeNanoseconds
             guard ftruncate(descriptor, left) == 0 else { return }
             let took = (DispatchTime.now().uptimeNanoseconds - began) / 1_000
-            usleep(useconds_t(min(max(took, pauses.lowerBound), pauses.upperBound)))
-            left -= stepBytes * off_t(1 + waiting.load(ordering: .relaxed) / waitingOfStep)
+            let files = waiting.load(ordering: .relaxed)
+            usleep(useconds_t(pause(afterStepOf: took, waiting: files)))
+            left -= stepBytes * off_t(1 + files / waitingOfStep)
         }
+    }
+
+    /// In microseconds, like `took`.
+    static func pause(afterStepOf took: UInt64, waiting files: Int) -> UInt64 {
+        let factor = UInt64(max(1, pauseFactor - files / pauseFactor))
+        return min(max(took * factor, pauses.lowerBound), pauses.upperBound)
     }
 }
