@@ -227,6 +227,7 @@ extension SharedLog {
             guard options.fillsAhead, state.failure == nil else { return false }
             let step = isBusy ? zerosDue(state) : Self.zerosAtOnce
             guard step > 0 else { return false }
+            state.zerosEarned -= min(state.zerosEarned, step)
             do throws(FileError) {
                 if state.filling == nil {
                     guard state.spares.isEmpty, hasRoomForSpares else { return false }
@@ -255,13 +256,25 @@ extension SharedLog {
     }
 
     private static let zerosAtOnce: UInt64 = 1 << 20
+    static let zerosOfShortStep: UInt64 = 256 << 10
+    /// A little less than a piece of a large document.
+    private static let longAppendBytes = 224 << 10
+
+    /// Only short appends pay for zeros, with twice what they write. Long ones gain little from them, and have the
+    /// disk busy enough. So a spare that a large write has left behind catches up bit by bit.
+    func earnZeros(forAppendOf bytes: Int, _ state: inout WriterState) {
+        guard bytes < Self.longAppendBytes else { return }
+        state.zerosEarned = min(Self.zerosAtOnce, state.zerosEarned + 2 * UInt64(bytes + 4_096))
+    }
 
     /// Between batches a spare only keeps a little ahead of the segment that it is to follow, in small steps while
     /// those are enough. Filled in one go, it would delay every commit meanwhile.
     private func zerosDue(_ state: WriterState) -> UInt64 {
         let (filled, written) = (state.filling?.bytes ?? 0, state.segment.position)
         guard state.spares.isEmpty, filled < written + written / 8 else { return 0 }
-        return filled + UInt64(options.segmentBytes / 4) < written ? Self.zerosAtOnce : Self.zerosAtOnce / 4
+        let isFarBehind = filled + UInt64(options.segmentBytes / 4) < written
+        if isFarBehind, state.zerosEarned >= Self.zerosAtOnce { return Self.zerosAtOnce }
+        return state.zerosEarned >= Self.zerosOfShortStep ? Self.zerosOfShortStep : 0
     }
 }
 

@@ -38,6 +38,8 @@ public final class SharedLog: Sendable {
         var sparesMade: UInt64
         /// A spare that is being filled with zeros, and how far.
         var filling: (file: any WritableFile, path: String, bytes: UInt64)?
+        /// How many zeros it may get between batches.
+        var zerosEarned = SharedLog.zerosOfShortStep
         /// What the directory must learn once the staged records are written.
         var updates: [Update] = []
         var mayReclaim = false
@@ -142,6 +144,7 @@ public final class SharedLog: Sendable {
                 for item in batch.items { try stage(item, &state) }
             }
             try flush(&state)
+            earnZeros(forAppendOf: batches.reduce(0) { $0 + $1.payloadBytes }, &state)
             if state.mayReclaim {
                 state.mayReclaim = false
                 try reclaim(&state)

@@ -41,6 +41,20 @@ import Testing
         #expect(try spareBytes() == options.segmentBytes)
     }
 
+    @Test func F02_afterALongAppendItCatchesUpBitByBit() throws {
+        try append(bytes: 3 << 20)
+        for _ in 0..<64 {
+            try append(bytes: 100)
+            while log.prepareSpare(isBusy: true) {}
+        }
+        #expect(try spareBytes() == 3 * (256 << 10))
+    }
+
+    @Test func itTakesALongStepWhenShortAppendsHaveLeftItNoTime() throws {
+        for _ in 0..<20 { try append(bytes: 100 << 10) }
+        #expect(try log.prepareSpare(isBusy: true) && spareBytes() == 1 << 20)
+    }
+
     @Test func anIdleLogFillsAllOfIt() throws {
         let writer = LogWriter(log)
         defer { writer.stop() }
