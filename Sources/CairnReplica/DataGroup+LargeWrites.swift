@@ -91,7 +91,7 @@ extension DataGroup {
         }
     }
 
-    /// A pause goes on while the engine is behind, up to `latest`: at full pressure small writes would wait, too.
+    /// A pause goes on while the engine is behind, up to `latest`: more pressure would slow small writes, too.
     private func endPause(after delay: UInt64, atLatest latest: UInt64) {
         clock.schedule(afterNanoseconds: delay) { [weak self] in
             guard let self else { return }

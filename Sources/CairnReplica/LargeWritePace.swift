@@ -19,8 +19,8 @@ public final class LargeWritePace {
     static let groupsMax = 5
     /// With three replicas, a node leads one of three groups that it has.
     static let leadersMax = 3
-    /// The engine's write pressure from which a pause goes on.
-    static let pressureMax = 0.5
+    /// The engine's write pressure from which a pause goes on. Up to here it hardly slows small writes.
+    static let pressureMax = 0.125
     static let pauseNanosecondsMax: UInt64 = 1_000_000_000
     static let piecePauseNanosecondsMax: UInt64 = 50_000_000
     /// An entry that writes less is taken for that of a small request.
@@ -57,6 +57,10 @@ public final class LargeWritePace {
         guard group != .meta, request.isSmall else { return }
         let now = clock.nanoseconds
         (formerSmallRequestAt, smallRequestAt) = (smallRequestAt, now)
+        extendRun(to: now)
+    }
+
+    private func extendRun(to now: UInt64) {
         let first = run.flatMap { now &- $0.last < Self.runNanoseconds ? $0.first : nil } ?? now
         run = (first, now)
         let expected = underWay > 0 ? Self.bystanderNanoseconds : min(now &- first, Self.runNanoseconds)
@@ -72,12 +76,20 @@ public final class LargeWritePace {
     /// Notes that another node has written little. Its clients wait for this node's log, too.
     func noteSmallEntry(writes: Int, to collection: @autoclosure () -> CollectionID? = nil, at now: UInt64) {
         smallRequestAt = now
-        guard underWay > 0, writes <= Self.smallEntryWrites else { return }
+        guard writes <= Self.smallEntryWrites else { return }
+        guard underWay > 0 else {
+            // As a rule no collection is busy, and the entry need not be read again.
+            let isAnyBusy = busyCollections.last.map { now < $0.sharedAt &+ Self.busyNanoseconds } ?? false
+            if !isAnyBusy || isUnrelated(collection(), at: now) { extendRun(to: now) }
+            return
+        }
         distantBystanderUntil = now &+ Self.bystanderNanoseconds
-        guard let collection = collection(),
-            !busyCollections.contains(where: { $0.id == collection && now < $0.sharedAt &+ Self.busyNanoseconds })
-        else { return }
-        unrelatedBystanderUntil = distantBystanderUntil
+        if isUnrelated(collection(), at: now) { unrelatedBystanderUntil = distantBystanderUntil }
+    }
+
+    private func isUnrelated(_ collection: CollectionID?, at now: UInt64) -> Bool {
+        collection != nil
+            && !busyCollections.contains { $0.id == collection && now < $0.sharedAt &+ Self.busyNanoseconds }
     }
 
     /// Notes that a large write has done a share.

@@ -97,6 +97,18 @@ import Testing
         #expect(answers.last == 400)
     }
 
+    @Test(arguments: [(nil, true), (101, true), (100, false)] as [(UInt32?, Bool)])
+    func F03_aRunOfAnotherLeadersEntriesCountsUnlessItMayBeOfALargeWrite(busy: UInt32?, counts: Bool) {
+        let pace = LargeWritePace()
+        let (start, gap) = (clock.nanoseconds, LargeWritePace.runNanoseconds / 5)
+        if let busy { pace.noteShare(in: CollectionID(rawValue: busy), at: start) }
+        pace.noteSmallEntry(writes: 2, to: descriptor.id, at: start)
+        #expect(!pace.hasBystander(at: start + 1, groups: 6))
+        pace.noteSmallEntry(writes: 2, to: descriptor.id, at: start + gap)
+        #expect(pace.hasBystander(at: start + 2 * gap - 1, groups: 6) == counts)
+        #expect(!pace.hasBystander(at: start + 2 * gap, groups: 6))
+    }
+
     @Test(arguments: [(1, false, 1), (1, true, 5), (6, false, 5), (6, true, 5)] as [(Int, Bool, UInt64)])
     func F05_aPauseIsLongerDuringAFlush(groups: Int, isFlushing: Bool, shares: UInt64) {
         let pace = LargeWritePace()
