@@ -107,6 +107,35 @@ struct JointReadTests {
         #expect(observed.joint == count && observed.closed <= 6 * 10)
     }
 
+    @Test func F08_aReadBehindItsOwnCollectionDoesNotWaitForAnothersHerd() async throws {
+        try await fill(6)
+        _ = try await cluster.insert("others", [["c": 1]])
+        let clock = cluster.clock
+        (clock.isBesideHerd, clock.nanosecondsOfReading) = (true, 100_000)
+        let names = [Value](repeating: "things", count: 200) + [Value](repeating: "others", count: 41)
+        var arrivals = 0
+        cluster.delays = { request, _ in
+            guard !request.groups.isEmpty else { return nil }
+            arrivals += 1
+            return arrivals == names.count ? 20_000_000 : nil
+        }
+        var closings: [UInt64] = []
+        cluster.onRequest = { request, _ in
+            if request.operation == .closeVersion { closings.append(clock.nanoseconds) }
+        }
+        let replies = try await cluster.runTogether(
+            names.map {
+                ClientCommand(
+                    name: "find", database: "test", body: ["find": $0, "sort": ["c": -1], "limit": 1], sequences: [],
+                    session: nil)
+            })
+        #expect(replies.allSatisfy { $0["ok"] == 1.0 })
+        try #require(closings.count == 2 * 6)
+        // Lanes take turns, so the 40 ahead of the late one are done after a third of the time.
+        let percent = 100 * (closings[6] - closings[0]) / (clock.nanoseconds - closings[0])
+        #expect((20..<60).contains(percent))
+    }
+
     @Test func findWhatAnIndexWithArraysInOneGroupHides() async throws {
         try await fill(60)
         try await index([("list", ["list": 1])])

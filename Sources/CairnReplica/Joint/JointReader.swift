@@ -26,6 +26,8 @@ public final class JointReader {
     private var isAsking = false
     /// Whether one of those that wait has no reads of its collection ahead of it.
     private var hasNewcomer = false
+    /// The collections of the others that wait.
+    private var collectionsBehind: Set<CollectionID> = []
     /// The newest version that a leader had, when that was newer than what it was to close.
     private var newest = Version(rawValue: 0)
 
@@ -97,7 +99,7 @@ public final class JointReader {
             }
         }
         waiting.append(Waiting(request: request, completion: completion))
-        if !due.hasLane(request.collection) { hasNewcomer = true }
+        if due.hasLane(request.collection) { collectionsBehind.insert(request.collection) } else { hasNewcomer = true }
         guard !isAsking, wantsRound else { return }
         isAsking = true
         // Once all that has arrived with this turn of the loop is here.
@@ -114,7 +116,7 @@ public final class JointReader {
     private func begin() {
         isAsking = wantsRound
         guard isAsking else { return }
-        hasNewcomer = false
+        (hasNewcomer, collectionsBehind) = (false, [])
         let round = Round(waiting, deadline: clock.nanoseconds + Self.patienceNanoseconds)
         waiting = []
         closeVersion(for: round)
@@ -198,6 +200,8 @@ public final class JointReader {
         let began = clock.nanoseconds
         var now = began
         while let next = due.popNext(now: now) {
+            let collection = next.read.request.collection
+            if collectionsBehind.contains(collection), !due.hasLane(collection) { hasNewcomer = true }
             carryOut(next.read, next.shares.filter { next.read.request.groups.contains($0.group) }, at: next.version)
             clock.noteStep(since: now, waiting: due.count + waiting.count)
             now = clock.nanoseconds
