@@ -28,6 +28,18 @@ let everyType: Document = [
 ]
 
 struct DocumentTests {
+    @Test(arguments: [(0, [0]), (4, [4, 0]), (9, [4, 4, 1]), (100, [4, 4, 4])])
+    func elementsAreCountedInRunsUntilTheTakerHasEnough(count: Int, expected: [Int]) {
+        var document = Document()
+        for number in 0..<count { document.append("\(number)", .null) }
+        var runs: [Int] = []
+        let ended: Void? = try? document.count(inRunsOf: 4) { (run) throws(CancellationError) in
+            runs.append(run)
+            if runs.reduce(0, +) > 10 { throw CancellationError() }
+        }
+        #expect(runs == expected && (ended == nil) == (count > 10))
+    }
+
     @Test func aDocumentOfTheSpecificationHasItsBytes() {
         let bytes: [UInt8] = [
             0x16, 0, 0, 0, 2, 0x68, 0x65, 0x6C, 0x6C, 0x6F, 0, 6, 0, 0, 0, 0x77, 0x6F, 0x72, 0x6C, 0x64, 0, 0,

@@ -55,6 +55,21 @@ public struct Document: Sendable, ExpressibleByDictionaryLiteral, CustomStringCo
         }
     }
 
+    /// Tells `take` of so many elements at a time, and then of the rest. It ends the walk by throwing.
+    package func count<Failure>(inRunsOf length: Int, _ take: (Int) throws(Failure) -> Void) throws(Failure) {
+        let failure: Failure? = unsafe bytes.withUnsafeBytes { buffer in
+            var walker = unsafe ElementWalker(buffer)
+            var count = length
+            while count == length {
+                count = 0
+                while count < length, walker.advance() { count += 1 }
+                do throws(Failure) { try take(count) } catch { return error }
+            }
+            return nil
+        }
+        if let failure { throw failure }
+    }
+
     /// The value of the first element of that name. O(elements before it); makes no `String`, allocates nothing.
     public subscript(_ name: String) -> Value? { value(named: name) }
 

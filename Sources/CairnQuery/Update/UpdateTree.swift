@@ -218,7 +218,7 @@ struct UpdateTree: Sendable {
     ) throws(QueryError) -> Value? {
         // An array is built anew element by element. Counted first, a long one ends a run that has few steps early.
         if case .array(let array)? = value, array.document.byteCount > 128 << 10 {
-            try WorkMeter.count(array.count)
+            try array.document.count(inRunsOf: 4_096, WorkMeter.count(_:))
         }
         try WorkMeter.pass(4)
         switch node {
