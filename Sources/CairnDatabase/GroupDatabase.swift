@@ -46,6 +46,8 @@ public final class GroupDatabase {
     private var horizon: HistoryHorizon
     /// Reused for keys of point reads.
     var keyScratch: [UInt8] = []
+    /// The replies to all point reads of one version have the same body.
+    var lastPointRead: (version: Version, body: Document)?
     var longShapes = LongShapes()
     /// Those that turned out to be too long for the threads of short reads as well.
     var veryLongShapes = LongShapes()

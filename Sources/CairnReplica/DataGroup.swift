@@ -325,7 +325,8 @@ public final class DataGroup {
         let isElsewhere = request.operation != .closeVersion && readers?.takesOver() ?? false
         let began = clock.nanoseconds
         var course = Course()
-        let evaluation = database.evaluate(request, context, mode: readMode, isElsewhere: isElsewhere, course: &course)
+        let evaluation = database.evaluate(
+            request, clock.context(at: began), mode: readMode, isElsewhere: isElsewhere, course: &course)
         if case .answer(let answer) = evaluation.outcome, evaluation.restsOn <= database.appliedPosition {
             completion(stamped(answer.result, for: request, course))
             // What it took to send a large document on counts, too.
@@ -349,7 +350,7 @@ public final class DataGroup {
         if isNew, !room.admit(waiting, within: options) { return refuse(waiting) }
         let began = clock.nanoseconds
         let evaluation = database.evaluate(
-            waiting.request, context, mode: mode ?? readMode, prepared: waiting.prepared,
+            waiting.request, clock.context(at: began), mode: mode ?? readMode, prepared: waiting.prepared,
             share: share(of: waiting, beginningAt: began), course: &waiting.course)
         if exchange(&waiting.course.startsOver, with: false) { waiting.prepared = nil }
         noteShare(of: waiting, evaluation, from: began, to: noteWork(on: waiting.request, from: began))

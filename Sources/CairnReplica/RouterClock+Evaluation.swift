@@ -2,8 +2,10 @@ import CairnDatabase
 
 extension RouterClock {
     /// The time as requests of groups are evaluated with it.
-    var context: EvaluationContext {
-        EvaluationContext(
-            nowMilliseconds: UInt64(max(0, wallMilliseconds)), monotonicMilliseconds: nanoseconds / 1_000_000)
+    var context: EvaluationContext { context(at: nanoseconds) }
+
+    /// The same for one who has just read ``nanoseconds``.
+    func context(at now: UInt64) -> EvaluationContext {
+        EvaluationContext(nowMilliseconds: UInt64(max(0, wallMilliseconds)), monotonicMilliseconds: now / 1_000_000)
     }
 }

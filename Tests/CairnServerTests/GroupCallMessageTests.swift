@@ -14,6 +14,19 @@ import Testing
         #expect(contents.group == GroupID(70_000) && contents.request == body.first?.value.asBinary?.data)
     }
 
+    @Test func anAnswerInOnePieceHasTheBytesOfAnyOtherMessage() {
+        let long: Document = ["bytes": .binary(Binary([UInt8](repeating: 7, count: 70_000)[...]))]
+        let answers: [GroupAnswer] = [
+            .reply(GroupReply(body: [:])), .reply(GroupReply(body: ["n": 2], documents: [["_id": 1], long])),
+            .failure(.droppedCollection), .failure(.unavailable(String(repeating: "why ", count: 100))),
+        ]
+        for answer in answers {
+            let message = OpMsg(body: GroupCallMessage.body(of: answer.encoded()[...]))
+            let bytes = GroupCallMessage.encoded(answer, requestID: 70_001, responseTo: -2)
+            #expect(bytes == message.encoded(requestID: 70_001, responseTo: -2))
+        }
+    }
+
     @Test func anyOtherBodyIsLeftToTheChecksOfFields() {
         let (bytes, group): (Value, Value) = (.binary(Binary([1, 2, 3])), .int64(1))
         let others: [Document] = [

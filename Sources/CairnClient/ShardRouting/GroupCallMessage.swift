@@ -9,6 +9,9 @@ package enum GroupCallMessage {
     private static let requestOffset = 25
     private static let beforeGroup = Array("\u{12}group\0".utf8)
     private static let afterGroup = Array("\0\0\0\0\u{2}$db\0\u{6}\0\0\0admin\0\0".utf8)
+    /// The message of an answer without bytes, and where they go.
+    private static let emptyAnswer = OpMsg(body: body(of: [])).encoded(requestID: 0, responseTo: 0)
+    private static let answerOffset = 38
 
     /// Reads a `cairnGroupCall` that has exactly the fields which ``encoded(_:to:requestID:)`` writes, by their places.
     ///
@@ -25,6 +28,30 @@ package enum GroupCallMessage {
             bytes[start - 1] == 0, has(beforeGroup, at: end), has(afterGroup, at: groupAt + 4)
         else { return nil }
         return (GroupID(number(at: groupAt)), bytes[start..<end])
+    }
+
+    /// What the command answers with.
+    package static func body(of answer: ArraySlice<UInt8>) -> Document {
+        var body = DocumentBuilder(capacity: answer.count + 64)
+        body.append("answer", .binary(Binary(answer)))
+        body.append("ok", .double(1))
+        return body.finish()
+    }
+
+    /// The message with ``body(of:)`` and no flags, for which documents are copied once instead of three times.
+    package static func encoded(_ answer: GroupAnswer, requestID: Int32, responseTo: Int32) -> [UInt8] {
+        var writer = ByteWriter(reserving: answer.byteCount + 128)
+        writer.append(emptyAnswer[..<answerOffset])
+        answer.append(to: &writer)
+        let length = writer.bytes.count - answerOffset
+        writer.append(emptyAnswer[answerOffset...])
+        let (count, bodyAt) = (writer.bytes.count, MessageHeader.byteCount + 5)
+        writer.bytes.replaceInt32(at: 0, with: Int32(count))
+        writer.bytes.replaceInt32(at: 4, with: requestID)
+        writer.bytes.replaceInt32(at: 8, with: responseTo)
+        writer.bytes.replaceInt32(at: bodyAt, with: Int32(count - bodyAt))
+        writer.bytes.replaceInt32(at: answerOffset - 5, with: Int32(length))
+        return writer.bytes
     }
 
     static func encoded(_ request: GroupRequest, to group: GroupID, requestID: Int32) -> [UInt8] {

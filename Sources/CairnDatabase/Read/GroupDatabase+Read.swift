@@ -148,7 +148,7 @@ extension GroupDatabase {
         // Under a collation a string means all that are equal to it.
         guard id.asString == nil || !isCollated else { return nil }
         let slot = collection.makeRecordKey(id: id, in: &keyScratch)
-        let body = CursorReply(cursor: 0, version: version ?? engine.lastVersion).document
+        let body = bodyOfPointRead(at: version ?? engine.lastVersion)
         guard collection.owned.contains(slot) else { return GroupReply(body: body) }
         let bytes: ArraySlice<UInt8>?
         if mode == .any {
@@ -159,6 +159,13 @@ extension GroupDatabase {
         }
         collection.idUse.note(now: context.nowMilliseconds)
         return GroupReply(body: body, documents: bytes.map { [Document(trusted: $0)] } ?? [])
+    }
+
+    private func bodyOfPointRead(at version: Version) -> Document {
+        if let last = lastPointRead, last.version == version { return last.body }
+        let body = CursorReply(cursor: 0, version: version).document
+        lastPointRead = (version, body)
+        return body
     }
 
     /// Turns what a query found into its answer, and takes its cursor in.

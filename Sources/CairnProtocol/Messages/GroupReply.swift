@@ -88,10 +88,15 @@ public enum GroupAnswer: Sendable {
     public var byteCount: Int { if case .reply(let reply) = self { reply.byteCount } else { 0 } }
 
     public func encoded() -> [UInt8] {
+        var writer = ByteWriter(reserving: 64 + byteCount)
+        append(to: &writer)
+        return writer.bytes
+    }
+
+    package func append(to writer: inout ByteWriter) {
+        writer.append(Self.format)
         switch self {
         case .reply(let reply):
-            var writer = ByteWriter(reserving: 64 + reply.byteCount)
-            writer.append(Self.format)
             let kind: UInt8 = reply.transaction != nil ? 9 : reply.time != .zero ? 8 : 0
             writer.append(kind)
             if kind != 0 { writer.append(reply.time.rawValue) }
@@ -99,10 +104,7 @@ public enum GroupAnswer: Sendable {
             writer.append(reply.body.bytes)
             writer.append(UInt32(reply.documents.count))
             for document in reply.documents { writer.append(document.bytes) }
-            return writer.bytes
         case .failure(let failure):
-            var writer = ByteWriter(reserving: 64)
-            writer.append(Self.format)
             switch failure {
             case .notLeader(let hint):
                 writer.append(1 as UInt8)
@@ -129,7 +131,6 @@ public enum GroupAnswer: Sendable {
             case .claimLost:
                 writer.append(7 as UInt8)
             }
-            return writer.bytes
         }
     }
 

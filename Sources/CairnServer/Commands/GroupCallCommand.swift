@@ -74,10 +74,9 @@ enum GroupCallCommand {
     }
 
     private static func encode(_ answer: GroupAnswer, to request: ClientRequest, numbered number: Int32) -> [UInt8] {
-        let bytes = answer.encoded()
-        var reply = DocumentBuilder(capacity: bytes.count + 64)
-        reply.append("answer", .binary(Binary(bytes[...])))
-        reply.append("ok", .double(1))
-        return request.envelope.encode(reply.finish(), requestID: number)
+        let envelope = request.envelope
+        return envelope.isPlain
+            ? GroupCallMessage.encoded(answer, requestID: number, responseTo: envelope.requestID)
+            : envelope.encode(GroupCallMessage.body(of: answer.encoded()[...]), requestID: number)
     }
 }

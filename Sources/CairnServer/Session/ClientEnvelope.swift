@@ -32,6 +32,9 @@ struct ClientEnvelope: Sendable {
 
     var isQuery: Bool { if case .query = kind { true } else { false } }
 
+    /// Whether it is an `OP_MSG` without flags or compression.
+    var isPlain: Bool { if case .message(let flags) = kind { flags.isEmpty && compressor == nil } else { false } }
+
     var expectsReply: Bool {
         if case .message(let flags) = kind { !flags.contains(.moreToCome) } else { true }
     }
