@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import shutil
 import subprocess
 import time
 
@@ -46,9 +47,10 @@ class SmallDisks(Cluster):
         """Makes the ballast such that so many bytes are left."""
         ballast = data(self, number) / "ballast"
         ballast.unlink(missing_ok=True)
-        disk = os.statvfs(data(self, number))
         with open(ballast, "wb") as file:
-            os.posix_fallocate(file.fileno(), 0, disk.f_bavail * disk.f_frsize - free)
+            # In steps, each measured anew: the node may fill its log's spare segment meanwhile.
+            while (excess := shutil.disk_usage(ballast).free - free) > 0:
+                os.posix_fallocate(file.fileno(), ballast.stat().st_size, min(excess, 4 * MIB))
 
     def make_room(self, number):
         (data(self, number) / "ballast").unlink(missing_ok=True)
