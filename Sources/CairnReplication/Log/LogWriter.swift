@@ -102,7 +102,7 @@ public final class LogWriter: Sendable {
             if let taken { return taken }
             if ends { return nil }
             if idle {
-                hasIdleWork = log.reclaimMore() || log.prepareSpare(isBusy: !isMarked)
+                hasIdleWork = log.reclaimMore(isBusy: !isMarked) || log.prepareSpare(isBusy: !isMarked)
             } else if isMarked {
                 bell.wait()
             } else if !bell.wait(milliseconds: Self.idleMilliseconds) {

@@ -60,7 +60,9 @@ extension SharedLog {
     }
 
     /// Gives up segments from the oldest on, as long as nobody needs them or what is needed is little.
-    func reclaim(_ state: inout WriterState) throws(SharedLogError) {
+    ///
+    /// - Parameter isCopyDue: false puts off the copying of entries, unless the log has grown by a segment meanwhile.
+    func reclaim(_ state: inout WriterState, isCopyDue: Bool = true) throws(SharedLogError) {
         for _ in 0..<options.segmentsReclaimedAtOnce {
             let current = state.number
             let oldest = directory.withLock { directory -> LogSegment? in
@@ -79,9 +81,12 @@ extension SharedLog {
                 state.reclaimsSince = nil
                 return
             }
-            let since = state.reclaimsSince ?? current
-            state.reclaimsSince = since
-            let isInTime = current <= since + 1
+            state.reclaimsSince = state.reclaimsSince ?? current
+            let isInTime = state.reclaimsInTime
+            if isInTime, oldest.liveBytes > 0 {
+                guard isCopyDue else { break }
+                state.copiesEarned = max(0, state.copiesEarned - priceOfCopy)
+            }
             let bytesMax = min(options.bytesCopiedAtOnce, isInTime ? options.bytesCopiedAtOnceInTime : .max)
             do throws(SharedLogError) {
                 if !options.defects.contains(.giveUpSegmentInUse),
@@ -100,9 +105,13 @@ extension SharedLog {
     }
 
     /// Gives up the next segments that appends have left; false when there are no more. For the idle log thread.
-    func reclaimMore() -> Bool {
+    ///
+    /// - Parameter isBusy: whether the next batch is expected soon. Then only so much is copied as appends have
+    ///   written: one copy after the other would have the disk, and every commit would wait behind one.
+    func reclaimMore(isBusy: Bool = false) -> Bool {
         writer.withLock { state in
             guard state.mayReclaim, state.failure == nil else { return false }
+            if isBusy, state.reclaimsInTime, state.copiesEarned < priceOfCopy { return false }
             state.mayReclaim = false
             // An error is kept in the state, and the owner of the next batch hears of it.
             try? reclaim(&state)
@@ -144,6 +153,9 @@ extension SharedLog {
         try sync(&state)
         return bytesLeft > 0
     }
+
+    /// What appends have to write for one step of copying; nothing where it is not cut into steps.
+    var priceOfCopy: Int { options.bytesCopiedAtOnceInTime == .max ? 0 : options.bytesCopiedAtOnceInTime }
 
     /// What the smallest entry counts for: each is a read of its own.
     static let bytesOfRead = 8 << 10

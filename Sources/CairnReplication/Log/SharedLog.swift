@@ -40,11 +40,15 @@ public final class SharedLog: Sendable {
         var filling: (file: any WritableFile, path: String, bytes: UInt64)?
         /// How many zeros it may get between batches.
         var zerosEarned = SharedLog.zerosOfShortStep
+        /// How much may be copied out of old segments while batches keep coming.
+        var copiesEarned = 0
         /// What the directory must learn once the staged records are written.
         var updates: [Update] = []
         var mayReclaim = false
         /// The segment that was written to when there began to be old ones to give up; nil while there are none.
         var reclaimsSince: UInt32?
+        /// Whether the log has not grown by a whole segment since.
+        var reclaimsInTime: Bool { number <= (reclaimsSince ?? number) + 1 }
         /// Where the segment ended when it was last marked (``SharedLog/markSynced()``).
         var marked: UInt64 = 0
         /// After this nothing more is written.
@@ -144,10 +148,13 @@ public final class SharedLog: Sendable {
                 for item in batch.items { try stage(item, &state) }
             }
             try flush(&state)
-            earnZeros(forAppendOf: batches.reduce(0) { $0 + $1.payloadBytes }, &state)
+            let bytes = batches.reduce(0) { $0 + $1.payloadBytes }
+            earnZeros(forAppendOf: bytes, &state)
+            state.copiesEarned = min(2 * priceOfCopy, state.copiesEarned + bytes + Self.bytesOfRead)
             if state.mayReclaim {
                 state.mayReclaim = false
-                try reclaim(&state)
+                // These batches would wait for a copy, so the gaps between appends have the first chance.
+                try reclaim(&state, isCopyDue: state.copiesEarned == 2 * priceOfCopy)
             }
         }
     }

@@ -15,7 +15,7 @@ public struct SharedLogOptions: Sendable {
     /// The part of a segment, as a divisor, that may be copied forward: an eighth.
     public var copiedPartDivisor = 8
     /// Segments that one append gives up; each costs a copy and two syncs, and all groups wait. The others go with
-    /// later appends, or by ``SharedLog/reclaimMore()``.
+    /// later appends, or by ``SharedLog/reclaimMore(isBusy:)``.
     package var segmentsReclaimedAtOnce = Int.max
     /// Bytes that are copied out of an old segment before the next write has its turn. A segment of small entries
     /// takes seconds as a whole, and a node whose log is silent for so long gives its leaderships away.

@@ -96,7 +96,7 @@ struct LogWorkload {
         for (groupLog, end) in ends { groupLog.persisted(through: end) }
         if random.oneIn(3) { _ = log.prepareSpare() }
         // As a log does that has nothing to write for a while.
-        if nextBatch % 2 == 0 { _ = log.reclaimMore() }
+        if nextBatch % 2 == 0 { _ = log.reclaimMore(isBusy: nextBatch % 4 == 0) }
         if nextBatch % 3 == 0 { try log.markSynced() }
     }
 

@@ -361,6 +361,27 @@ import Testing
         #expect(try all(open().open(GroupID(1))) == entries(1...12, term: 1, size: 4))
     }
 
+    @Test(arguments: [false, true]) func F03_appendsPayForCopiesOutOfAnOldSegment(hasGaps: Bool) throws {
+        var options = LogWorkload.options()
+        options.segmentBytes = 64 << 10
+        options.bytesCopiedAtOnceInTime = 4 * SharedLog.bytesOfRead
+        let log = try open(options)
+        let (idle, busy) = (log.open(GroupID(1)), log.open(GroupID(2)))
+        try commit(log, idle) { idle.append(entries(1...60, term: 1, size: 4), to: &$0) }
+        try commit(log, busy) { busy.append(entries(1...40, term: 1, size: 20_000), to: &$0) }
+        try commit(log, busy) { busy.purge(through: LogIndex(39), in: &$0) }
+        var last: UInt64 = 40
+        while last < 200, log.statistics.segments > 5 {
+            last += 1
+            try commit(log, busy) { busy.append(entries(last...last, term: 1, size: 4), to: &$0) }
+            while hasGaps, log.reclaimMore(isBusy: true) {}
+        }
+        // One for each entry, less what was saved up.
+        #expect((40...64).contains(last - 40))
+        disk.killProcess()
+        #expect(try all(open(options).open(GroupID(1))) == entries(1...60, term: 1, size: 4))
+    }
+
     @Test func purgedEntriesAreCompactedAndTermsBeforeThemKnown() throws {
         let log = try open()
         let group = log.open(GroupID(1))
