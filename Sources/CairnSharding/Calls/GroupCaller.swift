@@ -243,7 +243,10 @@ private final class Attempt {
     private func send(to node: NodeID) {
         if question.isInterruptible, token == nil { token = caller.makeToken() }
         let now = caller.clock.nanoseconds
-        guard now < deadline else { return finish(.failure(.unavailable("the command ran out of time"))) }
+        guard now < deadline else {
+            let reason = "the command ran out of time at its step '\(question.request.operation)'"
+            return finish(refusals.isEmpty ? .failure(.unavailable(reason)) : unavailable(reason))
+        }
         asked = node
         askedAt = now
         var request = question.request
