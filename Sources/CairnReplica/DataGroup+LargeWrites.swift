@@ -14,8 +14,9 @@ extension DataGroup {
         guard group != .meta else { return nil }
         let awaitsPieces = waiting.isLarge && pacesPieces(of: waiting, at: now)
         let isShort = awaitsPieces || largeWritePace.hasBystander(at: now, groups: groupCount(of: waiting))
-        // The shares of all leaders may meet in one sync. The first is whole, so that a moderate write is not cut.
-        let leaders = isShort && waiting.isLarge ? min(groupCount(of: waiting), LargeWritePace.leadersMax) : 1
+        // The shares of all leaders may meet in one sync. A moderate write's first is whole, so that it is not cut.
+        let isLarge = waiting.isLarge || waiting.request.documents.count > LargeWritePace.moderateStatementsMax
+        let leaders = isShort && isLarge ? min(groupCount(of: waiting), LargeWritePace.leadersMax) : 1
         let time = isShort ? LargeWritePace.shortShareNanoseconds / UInt64(leaders) : LargeWritePace.shareNanoseconds
         var share = WriteShare(
             now: readClock, endsAt: now &+ time,
@@ -98,9 +99,13 @@ extension DataGroup {
             if clock.nanoseconds < latest, database.engine.writePressure >= LargeWritePace.pressureMax {
                 return endPause(after: Self.roomNanoseconds, atLatest: latest)
             }
-            isPausing = false
-            flush()
+            if clock.mustGiveWay() { clock.afterOthers { [weak self] in self?.endPause() } } else { endPause() }
         }
+    }
+
+    private func endPause() {
+        isPausing = false
+        flush()
     }
 }
 

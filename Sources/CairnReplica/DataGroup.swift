@@ -84,6 +84,7 @@ public final class DataGroup {
     var changeLog = ChangeLogState()
     /// Collections of which a read took long where it stood, and when.
     private var slowReads: [CollectionID: UInt64] = [:]
+    private var costlyReads = CostlyReads()
     /// Of work that goes over whole collections.
     let backgroundPace: BackgroundPace
     /// Steps of such work that wait for their time.
@@ -202,7 +203,7 @@ public final class DataGroup {
             return completion(.failure(.unavailable("this node does not read several groups together")))
         }
         if request.operation == .interrupt { return completion(.success(interrupt(request))) }
-        if !request.operation.isWrite, isSlow(request), clock.isTurnOver {
+        if !request.operation.isWrite, mustWait(request) {
             // Many may ask for large documents at once, and each answer takes a while to put together. Quick questions
             // do not wait behind them.
             return putOff(request, completion) { $0.start(request, completion) }
@@ -273,6 +274,11 @@ public final class DataGroup {
         return false
     }
 
+    private func mustWait(_ read: GroupRequest) -> Bool {
+        if isSlow(read), clock.isTurnOver { return true }
+        return costlyReads.contains(read.collection, at: clock.nanoseconds) && !read.isShort && clock.mustGiveWay()
+    }
+
     private static let slowReadNanoseconds: UInt64 = 5_000_000
     private static let slowReadMemoryNanoseconds: UInt64 = 5_000_000_000
 
@@ -332,6 +338,7 @@ public final class DataGroup {
             // What it took to send a large document on counts, too.
             let ended = noteWork(on: request, from: began)
             if ended &- began > Self.slowReadNanoseconds { slowReads[request.collection] = ended }
+            costlyReads.note(request.collection, from: began, to: ended)
             return
         }
         let waiting = Waiting(request, noteWork(on: request, from: began), completion)

@@ -15,7 +15,9 @@ public final class LargeWritePace {
     /// Small requests with shorter gaps are a run. It is expected to go on for as long as it has, up to this.
     static let runNanoseconds: UInt64 = 50_000_000
     /// What a byte adds to the pause: every node copies it into its log, its memtable and its tables.
-    static let byteNanoseconds: UInt64 = 16
+    static let byteNanoseconds: UInt64 = 28
+    /// A part of a bulk write, which all groups get at the same moment, has more.
+    static let moderateStatementsMax = 128
     static let groupsMax = 5
     /// With three replicas, a node leads one of three groups that it has.
     static let leadersMax = 3
@@ -122,7 +124,7 @@ public final class LargeWritePace {
         let factor = isFlushing ? Self.groupsMax : min(groups, Self.groupsMax)
         // The other leaders write as much meanwhile, and this node copies that, too. A large document comes alone.
         let followed = bytes < WriteShare.largeDocumentBytes ? bytes * (min(groups, Self.leadersMax) - 1) : 0
-        let pause = work &* UInt64(factor) &+ UInt64(bytes + followed) &* Self.byteNanoseconds
+        let pause = work &* UInt64(factor) * 3 / 2 &+ UInt64(bytes + followed) &* Self.byteNanoseconds
         return queue(pause, from: ended)
     }
 
@@ -135,17 +137,5 @@ public final class LargeWritePace {
     private func queue(_ pause: UInt64, from ended: UInt64) -> UInt64 {
         pausesEndAt = min(max(pausesEndAt, ended) &+ pause, ended &+ Self.pauseNanosecondsMax)
         return pausesEndAt
-    }
-}
-
-extension GroupRequest {
-    /// Whether it looks like what a client expects to be answered at once.
-    fileprivate var isSmall: Bool {
-        switch operation {
-        case .find, .count, .findAndModify: body.byteCount < 1 << 10
-        case .insert, .update, .delete:
-            documents.count == 1 && documents[0].byteCount < 64 << 10 && !isAboutMany(documents[0])
-        default: false
-        }
     }
 }

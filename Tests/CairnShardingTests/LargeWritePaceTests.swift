@@ -116,7 +116,7 @@ import Testing
         pace.note(GroupRequest(.find, collection: descriptor.id, epoch: 1), to: GroupID(1), clock)
         let now = clock.nanoseconds
         let end = pace.pause(afterShareFrom: now - 1_000, to: now, bytes: 0, groups: groups, isFlushing: isFlushing)
-        #expect(end == now + shares * 1_000)
+        #expect(end == now + shares * 1_500)
     }
 
     @Test(arguments: [(1, 1_000, 1), (2, 1_000, 2), (6, 1_000, 3), (6, 2 << 20, 1)])
@@ -225,6 +225,39 @@ import Testing
         _ = database.evaluate(request, context)
         #expect(prepared - before > 5)
         #expect(database.engine.statistics.cacheMisses - prepared <= 1)
+    }
+
+    @Test func F01_aPauseLastsUntilAShortRequestHasHadItsWay() throws {
+        insert(0..<400)
+        insert(400..<401)
+        try group.settle()
+        clock.awaitsShortRequest = true
+        try finish()
+        #expect(answers == [1])
+        clock.awaitsShortRequest = false
+        try finish()
+        #expect(answers == [1, 400])
+    }
+
+    @Test(arguments: [3, 60]) func F11_queriesGiveWayOnceTheyTakeMuchOfTheLoop(before: Int) throws {
+        insert(0..<10)
+        try finish()
+        clock.nanosecondsOfReading = CostlyReads.readNanosecondsMin * 2
+        var found: [String] = []
+        func find(by field: String) {
+            let body = FindBody(filter: [field: 0], first: 1).document
+            group.replica.execute(GroupRequest(.find, collection: descriptor.id, epoch: 1, body: body)) { _ in
+                found.append(field)
+            }
+        }
+        for _ in 0..<before { find(by: "v") }
+        try finish()
+        (found, clock.awaitsShortRequest) = ([], true)
+        find(by: "v")
+        find(by: "_id")
+        clock.awaitsShortRequest = false
+        try finish()
+        #expect(found == (before == 3 ? ["v", "_id"] : ["_id", "v"]))
     }
 
     @Test func aWriteThatPausesHearsOfTheLossOfOffice() throws {
@@ -370,8 +403,8 @@ import Testing
         pace.underWay = 1
         pace.note(GroupRequest(.find, collection: descriptor.id), to: GroupID(1), clock)
         let now = clock.nanoseconds
-        #expect(pace.pause(afterShareFrom: now - 1_000, to: now, bytes: 0, groups: 1) == now + 1_000)
-        #expect(pace.pause(afterShareFrom: now - 1_000, to: now, bytes: 0, groups: 3) == now + 4_000)
+        #expect(pace.pause(afterShareFrom: now - 1_000, to: now, bytes: 0, groups: 1) == now + 1_500)
+        #expect(pace.pause(afterShareFrom: now - 1_000, to: now, bytes: 0, groups: 3) == now + 6_000)
         let longest = pace.pause(afterShareFrom: now, to: now, bytes: 1 << 30, groups: 1)
         #expect(longest == now + LargeWritePace.pauseNanosecondsMax)
         #expect(!pace.hasBystander(at: now + LargeWritePace.bystanderNanoseconds, groups: 1))

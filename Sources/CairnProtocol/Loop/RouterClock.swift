@@ -29,6 +29,10 @@ public protocol RouterClock: AnyObject {
     /// allows, and leave the rest here.
     func afterOthers(_ work: @escaping () -> Void)
 
+    /// To be asked before a share of long work that does not come from ``afterOthers(_:)``. True when it is to wait
+    /// there, because somebody's short request is under way.
+    func mustGiveWay() -> Bool
+
     /// Runs a step of a request: at once, or in a later turn when this one is far past its share. It is for steps that
     /// are short, and of which thousands may be due together.
     func runOrPutOff(_ step: @escaping () -> Void)
@@ -48,6 +52,8 @@ extension RouterClock {
     public func noteStep(since began: UInt64, waiting: Int) {}
 
     public func afterOthers(_ work: @escaping () -> Void) { schedule(afterNanoseconds: 0, work) }
+
+    public func mustGiveWay() -> Bool { false }
 
     public func runOrPutOff(_ step: @escaping () -> Void) { step() }
 

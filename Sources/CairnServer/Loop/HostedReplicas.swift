@@ -90,6 +90,9 @@ final class HostedReplicas {
     func execute(
         _ request: GroupRequest, in group: GroupID, completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
     ) {
+        // A read that memory answers is over before a share could begin.
+        let completion =
+            request.operation.isWrite ? clock.turns.givePrecedence(to: request, in: group, completion) : completion
         // Writes wait for their turn in their group.
         if !request.operation.isWrite, clock.turns.mustPutOff(in: Lane(request)) {
             return clock.turns.putOff(in: Lane(request)) { [self] in start(request, in: group, completion) }
@@ -198,7 +201,7 @@ final class HostedReplicas {
     private func goOnAfterOthers() {
         guard !goesOnAfterOthers else { return }
         goesOnAfterOthers = true
-        clock.turns.afterOthers { [self] in
+        clock.turns.afterOthers(givingWay: false) { [self] in
             goesOnAfterOthers = false
             flush()
         }

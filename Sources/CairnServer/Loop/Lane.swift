@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnReplica
 import CairnSharding
 
 /// What steps have in common that wait behind each other in a loop's backlog.
@@ -39,12 +40,5 @@ enum Lane: Hashable {
         case .command, .groupRead: true
         case .arrivals, .pipelined, .results, .tasks: false
         }
-    }
-}
-
-extension Document {
-    fileprivate var asksForID: Bool {
-        guard case .document(let filter)? = self["filter"], let first = filter.first else { return false }
-        return first.isNamed("_id") && first.type != .document
     }
 }

@@ -85,6 +85,8 @@ final class LoopClock: RouterClock {
         }
     }
 
+    func mustGiveWay() -> Bool { turns.mustGiveWay() }
+
     func runOrPutOff(_ step: @escaping () -> Void) {
         guard turns.mustPutOff(in: .results) else { return step() }
         turns.putOff(in: .results) { [self] in

@@ -1,3 +1,4 @@
+import CairnProtocol
 import CairnReplica
 import DequeModule
 import Glibc
@@ -28,7 +29,7 @@ final class LoopTurns {
     private let eventLoop: any EventLoop
     /// When the present turn began to work; 0 while it has not.
     private var began: UInt64 = 0
-    private var waiting: Deque<() -> Void> = []
+    private var waiting: Deque<(givesWay: Bool, work: () -> Void)> = []
     /// Work that runs in the next turn, all of it, ahead of ``waiting``.
     private var forNextTurn: [() -> Void] = []
     /// Steps of handshakes. All of them have one place in ``waiting``, so that other work is not behind thousands.
@@ -40,6 +41,9 @@ final class LoopTurns {
     /// With so many steps in the backlog no more are put off: the loop is slow to read its sockets instead.
     private static let backlogMax = 100_000
     var herdWatch = HerdWatch()
+    private var precedence = Precedence()
+    /// Ends the wait for a short request that takes long.
+    private var precedenceTimer: Scheduled<Void>?
     private var piecePace = PiecePace()
     var pressure = LoopPressure()
     /// Whether somebody tells this object of the ends of turns; without, it has to guess.
@@ -62,6 +66,9 @@ final class LoopTurns {
 
     // Safety: each thread reaches only its own value.
     private nonisolated(unsafe) static let ofThread = ThreadSpecificVariable<LoopTurns>()
+
+    /// Those of the calling loop.
+    static var here: LoopTurns? { unsafe ofThread.currentValue }
 
     init(eventLoop: any EventLoop, histogram: HoldHistogram) {
         self.eventLoop = eventLoop
@@ -108,13 +115,56 @@ final class LoopTurns {
     /// Whether the next step of `chain` has to wait for another turn. A chain is a herd, and has the share of one.
     func isOver(for chain: inout Chain, now: UInt64) -> Bool {
         if chain.turn != number { chain = Chain(turn: number, began: now) }
-        return isOver(now: now) || now &- chain.began > HerdWatch.shareNanoseconds
+        guard isOver(now: now) || now &- chain.began > HerdWatch.shareNanoseconds else { return false }
+        precedence.noteLoad(at: now)
+        return true
     }
 
     /// Runs `work` once the loop has looked at its sockets and timers, and what waited before it has had its turn.
-    func afterOthers(_ work: @escaping () -> Void) {
-        waiting.append(work)
+    ///
+    /// - Parameter givingWay: false for work that short requests need; see ``Precedence``.
+    func afterOthers(givingWay: Bool = true, _ work: @escaping () -> Void) {
+        waiting.append((givingWay, work))
         schedule()
+    }
+
+    /// Has shares wait for a request, if that is short and the loop is loaded.
+    ///
+    /// - Returns: what is to be called instead of `completion`.
+    @inline(__always)
+    func givePrecedence(
+        to request: GroupRequest, in group: GroupID, _ completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
+    ) -> (Result<GroupReply, GroupFailure>) -> Void {
+        guard precedence.isLoaded, group != .meta, request.isShort else { return completion }
+        guard let ticket = precedence.begin(in: request.collection, at: LoopClock.monotonicNanoseconds) else {
+            // It may have turned out to be one of a crowd.
+            if precedence.isWaiting { schedule() }
+            return completion
+        }
+        return { [self] result in
+            precedence.end(ticket)
+            completion(result)
+            if precedence.isWaiting { schedule() }
+        }
+    }
+
+    /// Whether a share that is about to begin has to wait for a short request.
+    func mustGiveWay() -> Bool {
+        let now = LoopClock.monotonicNanoseconds
+        precedence.noteLoad(at: now)
+        return precedence.wait(at: now) != nil
+    }
+
+    /// The same for all that waits. The loop comes back to it when the request ends, or has had its time.
+    private func givesWay() -> Bool {
+        let now = LoopClock.monotonicNanoseconds
+        if herdWatch.hasHerd(at: now) { precedence.noteLoad(at: now) }
+        let wait = waiting.contains(where: \.givesWay) ? precedence.wait(at: now) : nil
+        precedence.setWaiting(wait != nil, at: now)
+        precedenceTimer.take()?.cancel()
+        guard let wait else { return false }
+        precedenceTimer = eventLoop.assumeIsolated().scheduleTask(in: .nanoseconds(Int64(wait))) { self.schedule() }
+        return true
     }
 
     /// Runs `work` once the calling loop has looked at its sockets, however much else waits. It is for the next piece
@@ -218,7 +268,7 @@ final class LoopTurns {
     /// With a backlog or a herd the loop first finishes what its sockets have brought, and then offers its processor:
     /// it never sleeps now, and the log's thread would wait for the kernel's next tick.
     private func goOn(behind tasks: Int = tasksOfRequest) {
-        if !backlog.isEmpty || herdWatch.hasHerd(at: LoopClock.monotonicNanoseconds) {
+        if !backlog.isEmpty || precedence.isWaiting || herdWatch.hasHerd(at: LoopClock.monotonicNanoseconds) {
             isScheduled = true
             if tasks > 0 { return eventLoop.assumeIsolated().execute { self.goOn(behind: tasks - 1) } }
             sched_yield()
@@ -227,8 +277,14 @@ final class LoopTurns {
         let first = forNextTurn
         forNextTurn = []
         for work in first { work() }
+        if givesWay() {
+            let needed = waiting.filter { !$0.givesWay }
+            waiting.removeAll { !$0.givesWay }
+            for (_, work) in needed { work() }
+            return
+        }
         var count = waiting.count
-        while count > 0, let work = waiting.popFirst() {
+        while count > 0, let (_, work) = waiting.popFirst() {
             count -= 1
             work()
             if isOver(now: LoopClock.monotonicNanoseconds) { break }
@@ -271,37 +327,5 @@ final class LoopTurns {
             let end = loops.withLock { loops in loops.first { $0.id == info.eventLoopID }?.end }
             end?(UInt64(max(0, (info.endTime - info.startTime).nanoseconds)))
         }
-    }
-}
-
-/// How long an event loop was held, by powers of two of microseconds. Written by the loop, read by anybody.
-final class HoldHistogram: Sendable {
-    /// The upper ends of all buckets but the last, in seconds, as `/metrics` has them.
-    static let bounds: [Double] = (0..<bucketCount - 1).map { Double(firstMicroseconds << UInt64(2 * $0)) / 1e6 }
-    private static let firstMicroseconds: UInt64 = 64
-    private static let bucketCount = 9
-
-    private let counts = Mutex([UInt64](repeating: 0, count: bucketCount))
-    private let sum = Atomic<UInt64>(0)
-
-    func add(_ nanoseconds: UInt64) {
-        var bucket = 0
-        var bound = Self.firstMicroseconds * 1_000
-        while nanoseconds > bound, bucket < Self.bucketCount - 1 {
-            bucket += 1
-            bound <<= 2
-        }
-        counts.withLock { $0[bucket] += 1 }
-        sum.wrappingAdd(nanoseconds, ordering: .relaxed)
-    }
-
-    /// How many turns took at most as long as each bound says, all of them at the end; and seconds in all.
-    var reading: (cumulative: [UInt64], seconds: Double) {
-        var total: UInt64 = 0
-        let cumulative = counts.withLock { $0 }.map { count in
-            total += count
-            return total
-        }
-        return (cumulative, Double(sum.load(ordering: .relaxed)) / 1e9)
     }
 }

@@ -30,6 +30,16 @@ final class TestClock: RouterClock {
 
     func share(at now: UInt64) -> UInt64 { isBesideHerd ? 250_000 : .max }
 
+    /// While it is set, what is left for after others stays there.
+    var awaitsShortRequest = false { didSet { for work in exchange(&givingWay, with: []) { afterOthers(work) } } }
+    private var givingWay: [() -> Void] = []
+
+    func mustGiveWay() -> Bool { awaitsShortRequest }
+
+    func afterOthers(_ work: @escaping () -> Void) {
+        if awaitsShortRequest { givingWay.append(work) } else { schedule(afterNanoseconds: 0, work) }
+    }
+
     /// Moves to the next timer and runs it; false when there is none.
     func advanceToNextTimer() -> Bool {
         guard
