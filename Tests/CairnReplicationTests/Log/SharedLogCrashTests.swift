@@ -1,5 +1,5 @@
 import CairnRaft
-import CairnReplication
+@testable import CairnReplication
 import CairnSimulator
 import CairnTestSupport
 import Testing
@@ -81,6 +81,9 @@ import Testing
             let log = try open(disk)
             let shown = try LogWorkload.matching(log, workload.model, workload.model.count...workload.model.count)
             #expect(shown.count != nil, "\(shown.reasons)")
+            // An opening does one step of a copy that the last life has left. A node's log thread does the others.
+            var steps = 0
+            while steps < 1_000, log.reclaimMore() { steps += 1 }
             try log.close()
             files.insert(try disk.list("raft").count)
         }
