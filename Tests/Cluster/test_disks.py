@@ -43,12 +43,21 @@ class SmallDisks(Cluster):
                 pytest.skip("no tmpfs can be mounted here")
             self.mounted.append(number)
 
+    def up(self):
+        """Also waits for the logs' spare segments: on a disk that fills, a node gives up one that is half made, and
+        so has more room than it was left."""
+        super().up()
+        wait("the spare segments are whole", lambda: all(
+            [spare.stat().st_size for spare in data(self, number).glob("raft/spare-*")] == [64 * MIB]
+            for number in (1, 2, 3)))
+        return self
+
     def leave_free(self, number, free):
         """Makes the ballast such that so many bytes are left."""
         ballast = data(self, number) / "ballast"
         ballast.unlink(missing_ok=True)
         with open(ballast, "wb") as file:
-            # In steps, each measured anew: the node may fill its log's spare segment meanwhile.
+            # In steps, each measured anew: the node may write meanwhile.
             while (excess := shutil.disk_usage(ballast).free - free) > 0:
                 os.posix_fallocate(file.fileno(), ballast.stat().st_size, min(excess, 4 * MIB))
 
