@@ -152,7 +152,7 @@ struct DiskSpaceTests {
             Issue.record("\(leader.host!.room(for: group))")
             return
         }
-        #expect(reason.contains("most nodes"))
+        #expect(reason.contains("most nodes") && reason.contains("storage.reserve-bytes"))
         // What makes room is taken.
         let before = cluster.acknowledgedCount
         try cluster.load(milliseconds: 50)

@@ -60,7 +60,8 @@ extension GroupHost {
         case .low: return .deletesOnly(spaceReport)
         case .ample:
             return .deletesOnly(
-                "the disks of most nodes that hold group \(group) are nearly full; free some space there, or enlarge them"
+                "the disks of most nodes that hold group \(group) are nearly full, down to their reserve "
+                    + "(storage.reserve-bytes); free some space there, or enlarge them"
             )
         }
     }

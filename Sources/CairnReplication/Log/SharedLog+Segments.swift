@@ -61,7 +61,7 @@ extension SharedLog {
 
     /// Gives up segments from the oldest on, as long as nobody needs them or what is needed is little.
     ///
-    /// - Parameter isCopyDue: false puts off the copying of entries, unless the log has grown by a segment meanwhile.
+    /// - Parameter isCopyDue: false puts off the copying of entries, if that can wait.
     func reclaim(_ state: inout WriterState, isCopyDue: Bool = true) throws(SharedLogError) {
         for _ in 0..<options.segmentsReclaimedAtOnce {
             let current = state.number
@@ -82,7 +82,7 @@ extension SharedLog {
                 return
             }
             state.reclaimsSince = state.reclaimsSince ?? current
-            let isInTime = state.reclaimsInTime
+            let isInTime = canCopiesWait(state)
             if isInTime, oldest.liveBytes > 0 {
                 guard isCopyDue else { break }
                 state.copiesEarned = max(0, state.copiesEarned - priceOfCopy)
@@ -111,7 +111,7 @@ extension SharedLog {
     func reclaimMore(isBusy: Bool = false) -> Bool {
         writer.withLock { state in
             guard state.mayReclaim, state.failure == nil else { return false }
-            if isBusy, state.reclaimsInTime, state.copiesEarned < priceOfCopy { return false }
+            if isBusy, state.copiesEarned < priceOfCopy, canCopiesWait(state) { return false }
             state.mayReclaim = false
             // An error is kept in the state, and the owner of the next batch hears of it.
             try? reclaim(&state)
@@ -153,6 +153,9 @@ extension SharedLog {
         try sync(&state)
         return bytesLeft > 0
     }
+
+    /// False once the log has grown by a segment meanwhile, or the disk needs the room.
+    private func canCopiesWait(_ state: WriterState) -> Bool { state.reclaimsInTime && hasRoomForSpares }
 
     /// What appends have to write for one step of copying; nothing where it is not cut into steps.
     var priceOfCopy: Int { options.bytesCopiedAtOnceInTime == .max ? 0 : options.bytesCopiedAtOnceInTime }

@@ -20,7 +20,7 @@ public struct SharedLogOptions: Sendable {
     /// Bytes that are copied out of an old segment before the next write has its turn. A segment of small entries
     /// takes seconds as a whole, and a node whose log is silent for so long gives its leaderships away.
     package var bytesCopiedAtOnce = Int.max
-    /// The same until the log has grown by a whole segment meanwhile. Every commit waits behind one such copy.
+    /// The same until the log has grown by a segment meanwhile or the disk fills. Every commit waits behind one copy.
     package var bytesCopiedAtOnceInTime = Int.max
     /// Files kept for recycling.
     public var sparesMax = 2

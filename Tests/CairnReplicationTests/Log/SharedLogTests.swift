@@ -362,6 +362,15 @@ import Testing
     }
 
     @Test(arguments: [false, true]) func F03_appendsPayForCopiesOutOfAnOldSegment(hasGaps: Bool) throws {
+        // One for each entry, less what was saved up.
+        #expect(try (40...64).contains(appendsUntilAnOldSegmentGoes(hasGaps: hasGaps, isDiskNearlyFull: false)))
+    }
+
+    @Test(arguments: [false, true]) func A41_onANearlyFullDiskCopiesWaitForNoAppends(hasGaps: Bool) throws {
+        #expect(try appendsUntilAnOldSegmentGoes(hasGaps: hasGaps, isDiskNearlyFull: true) < 20)
+    }
+
+    private func appendsUntilAnOldSegmentGoes(hasGaps: Bool, isDiskNearlyFull: Bool) throws -> UInt64 {
         var options = LogWorkload.options()
         options.segmentBytes = 64 << 10
         options.bytesCopiedAtOnceInTime = 4 * SharedLog.bytesOfRead
@@ -370,16 +379,16 @@ import Testing
         try commit(log, idle) { idle.append(entries(1...60, term: 1, size: 4), to: &$0) }
         try commit(log, busy) { busy.append(entries(1...40, term: 1, size: 20_000), to: &$0) }
         try commit(log, busy) { busy.purge(through: LogIndex(39), in: &$0) }
+        if isDiskNearlyFull { disk.fill(leaving: UInt64(options.segmentBytes)) }
         var last: UInt64 = 40
         while last < 200, log.statistics.segments > 5 {
             last += 1
             try commit(log, busy) { busy.append(entries(last...last, term: 1, size: 4), to: &$0) }
             while hasGaps, log.reclaimMore(isBusy: true) {}
         }
-        // One for each entry, less what was saved up.
-        #expect((40...64).contains(last - 40))
         disk.killProcess()
         #expect(try all(open(options).open(GroupID(1))) == entries(1...60, term: 1, size: 4))
+        return last - 40
     }
 
     @Test func purgedEntriesAreCompactedAndTermsBeforeThemKnown() throws {
