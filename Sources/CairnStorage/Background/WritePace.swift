@@ -9,7 +9,7 @@ import Synchronization
 /// others depend on its end.
 ///
 /// Long values take no time to merge, so that their tables would have all of the disk as soon as there are arrears.
-/// Beside short commits they keep to half their share, and for longer. The large writes that bring them wait instead.
+/// Beside short commits they keep to their share for longer, and the large writes that bring them wait instead.
 struct WritePace {
     /// So much is read or written at once, as a rule and of long blocks beside short commits.
     static let pieceBytes = 1 << 20
@@ -49,10 +49,9 @@ struct WritePace {
     mutating func wrote(since start: ContinuousClock.Instant) {
         let end = ContinuousClock.now
         let making = lastEnd.map { max(0, (start - $0).inSeconds) } ?? 0
-        let spares = sparesShortCommits
         let pause = Self.pause(
-            after: (end - start).inSeconds, making: making, share: spares ? share / 2 : share,
-            urgency: spares ? min(urgency(), 2 * pressure()) : urgency())
+            after: (end - start).inSeconds, making: making, share: share,
+            urgency: sparesShortCommits ? min(urgency(), 2 * pressure()) : urgency())
         if pause > 0 { rest(pause) }
         rightOfWay?.giveWay()
         lastEnd = ContinuousClock.now
