@@ -3,10 +3,13 @@ import CairnBSON
 // What takes no time on a usual document and long on a wide one, counted as a pass (`WorkMeter.pass`).
 
 extension Document {
+    /// In a shorter document, the search for a name is not counted.
+    static var meteredBytesMin: Int { 1 << 10 }
+
     /// The value of the first element of that name.
     @inline(__always)
     func metered(_ name: BSONString) throws(QueryError) -> Value? {
-        byteCount < 1 << 10 ? self[name] : try meteredInWide(name)
+        byteCount < Self.meteredBytesMin ? self[name] : try meteredInWide(name)
     }
 
     @inline(never)

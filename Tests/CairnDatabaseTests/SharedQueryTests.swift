@@ -102,6 +102,17 @@ private final class ThreeHelpers: QueryHelpers {
         #expect(try found.reply.documents == alone(.aggregate, body).documents)
     }
 
+    @Test func F04_threadsShareALongFilterAndALongStage() throws {
+        let listed: Value = ["$in": .array(BSONArray((0..<20_000).map { Value(2 * $0) }))]
+        let pipeline: Value = [
+            ["$match": ["many": listed]], ["$unwind": "$list"], ["$match": ["list": listed]],
+            ["$group": ["_id": "$few", "n": ["$sum": 1]]],
+        ]
+        let found = try run(.aggregate, ["pipeline": pipeline])
+        #expect(found.isShared && found.reply.documents.count == 7)
+        #expect(try found.reply.documents == alone(.aggregate, ["pipeline": pipeline]).documents)
+    }
+
     /// Nothing is gained where putting together is most of the work.
     @Test func aPipelineThatLeavesMuchIsBegunAnewByOneThread() throws {
         let body: Document = [

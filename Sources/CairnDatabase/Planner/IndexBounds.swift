@@ -59,7 +59,8 @@ struct IndexBounds {
             if index.isMultikey, boundRoots.contains(root) { break }
             guard
                 let bounds = filter.bounds(
-                    on: path, multikey: index.isMultikey, collation: index.collation),
+                    on: path, multikey: index.isMultikey, collation: index.collation,
+                    listedMax: field == 0 ? Self.listedMax : rangesMax),
                 bounds.intervals != [.everything]
             else { break }
             let isHashed = index.extractor.hashedField == field
@@ -127,7 +128,8 @@ struct IndexBounds {
         var best = Int.max
         for path in filter.constrainedPaths where best > 0 {
             let condition = filter.wildcardCondition(
-                on: path, in: wildcard, multikey: index.isMultikey, collation: index.collation)
+                on: path, in: wildcard, multikey: index.isMultikey, collation: index.collation,
+                listedMax: Self.rangesMax)
             switch condition {
             case .values(let bounds):
                 guard bounds.intervals.count <= Self.rangesMax else { continue }

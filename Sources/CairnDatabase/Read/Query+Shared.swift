@@ -29,7 +29,7 @@ extension Query {
         let shown = split.part.neededPaths
         let work = try sharing(source) { part in
             do {
-                return try Self.results(of: split.part.copied(), over: part.makeStream(shown))
+                return try Self.results(of: split.part.forPartOfScan(), over: part.makeStream(shown))
             } catch let error as QueryError {
                 let isMemory = [.exceededMemoryLimit, .queryExceededMemoryLimitNoDiskUseAllowed].contains(error.code)
                 throw isMemory ? TooMuchLeft() : error
@@ -84,8 +84,7 @@ extension Query {
 
         /// - Parameter shown: the paths that are looked at; nil for whole documents.
         func makeStream(_ shown: [String]?) throws -> QueryStream {
-            // Parsed anew for the reason that ``Pipeline/copied()`` gives.
-            let filter = filter.isAlwaysTrue ? filter : try Filter(parsing: filter.source, context: filterContext)
+            let filter = try filter.forPartOfScan(context: filterContext)
             return QueryStream(
                 view: query.makeView(), collection: query.collection, filter: filter, choice: choice, shown: shown,
                 options: query.options, stretch: stretch)

@@ -112,6 +112,15 @@ final class RangeCursor {
         return unsafe body(key.span.bytes)
     }
 
+    /// Lends the value that it stands on.
+    @inline(__always)
+    func withValue<Result>(_ body: (RawSpan) -> Result) -> Result {
+        if iteratorIsCurrent { return iterator.withEntry { _, value in body(value) } }
+        let value = tipValue
+        // Safety: `value` keeps the bytes until the call has returned.
+        return unsafe body(value.span.bytes)
+    }
+
     init(
         iterator: EngineIterator, tables: [TipTable], lower: ArraySlice<UInt8>, upper: ArraySlice<UInt8>,
         descending: Bool, limit: ReadLimit?, givesUp: Bool

@@ -24,6 +24,7 @@ final class RecordSource {
     private var position = 0
     /// Through the records themselves.
     private var cursor: RangeCursor?
+    private var scanFilter: ScanFilter?
     private(set) var branch: RecordSource?
     /// The next records that an index or their keys lead to.
     private var ahead = RecordsAhead()
@@ -134,7 +135,7 @@ final class RecordSource {
         case .index(let index): return try nextEntry(index)
         case .collection(let descending):
             guard collection.cappedLimits == nil else { return try nextInOrder(descending, after: nil) }
-            return try nextInCollection(descending, matching: nil)
+            return try nextScanned(cursor ?? openRecords(descending)) { Document(trusted: $0.value) }
         case .tail(let sequence): return try nextInOrder(false, after: sequence)
         case .union(let union): return try nextInUnion(union)
         case .merged(let sources): return try nextMerged(sources)
@@ -143,11 +144,14 @@ final class RecordSource {
 
     /// Moves to the next document that matches; false when there is none.
     ///
-    /// - Parameter filter: the one that the access was planned for; nil when all documents match.
-    func next(matching filter: Filter?) throws -> Bool {
-        var filter = filter
+    /// - Parameter filter: the one that the access was planned for, so the same each time; nil when all documents match.
+    func next(matching filter: @autoclosure () -> Filter?) throws -> Bool {
+        if let scanFilter, let cursor { return try nextScanned(cursor) { try scanFilter.match(at: $0) } }
+        var filter = filter()
         if case .collection(let descending) = way, collection.cappedLimits == nil {
-            return try nextInCollection(descending, matching: filter)
+            guard let filter = filter.map(ScanFilter.init) else { return try next() }
+            scanFilter = filter
+            return try nextScanned(cursor ?? openRecords(descending)) { try filter.match(at: $0) }
         }
         // The branch that a document was found by holds already.
         if filter != nil, case .union(let union) = way { filter = union.rest }
@@ -278,17 +282,14 @@ final class RecordSource {
         return true
     }
 
-    private func nextInCollection(_ descending: Bool, matching filter: Filter?) throws -> Bool {
-        let cursor = try cursor ?? openRecords(descending)
+    /// - Parameter take: the document where the cursor stands, if that is wanted.
+    @inline(__always)
+    private func nextScanned(_ cursor: RangeCursor, _ take: (RangeCursor) throws -> Document?) throws -> Bool {
         let limit = view.limit
-        // Unwrapped once: inside of the loop that would be a copy for each document.
-        let filter = filter ?? .all
         while try cursor.next() {
             documentsExamined += 1
             try limit?.count()
-            guard isOwned(at: cursor) else { continue }
-            let found = Document(trusted: cursor.value)
-            guard try filter.matches(found) else { continue }
+            guard isOwned(at: cursor), let found = try take(cursor) else { continue }
             document = found
             return true
         }

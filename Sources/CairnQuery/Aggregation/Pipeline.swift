@@ -134,11 +134,6 @@ public struct Pipeline: Sendable {
     /// The stages as documents that parse to this pipeline, without its ``output``.
     public var source: [Document] { steps.map(\.source) }
 
-    /// The same pipeline in objects of its own. Threads that each run one do not wait for each other's reference counts.
-    public func copied() throws(QueryError) -> Pipeline {
-        try Pipeline(parsing: source, context: context, allowsInternal: true)
-    }
-
     public var isEmpty: Bool { steps.isEmpty }
 
     /// True when the pipeline makes its own documents and reads no collection.

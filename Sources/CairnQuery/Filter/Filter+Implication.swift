@@ -80,13 +80,6 @@ private struct Implication {
 }
 
 extension Predicate {
-    fileprivate var listedCount: Int {
-        switch self {
-        case .in(let set), .collated(.in(let set), _, _): set.values.count
-        default: 0
-        }
-    }
-
     fileprivate var isFitForPartialIndex: Bool {
         switch self {
         case .equal, .compare, .exists, .type: true

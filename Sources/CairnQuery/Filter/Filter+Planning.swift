@@ -178,13 +178,28 @@ extension Filter {
     ///   - collation: The index's. A condition on strings bounds a scan only when it was parsed under the same; the intervals
     ///     then have keys in the place of strings, as the index has.
     public func bounds(on path: String, multikey: Bool, collation: Collation? = nil) -> PathBounds? {
+        bounds(on: path, multikey: multikey, collation: collation, listedMax: .max)
+    }
+
+    /// The same, but nil when all that bounds the path is one list of more than `listedMax` values. Its intervals take
+    /// longer to make than the list takes to parse, and a loop may wait while the kernel takes their memory back.
+    package func bounds(on path: String, multikey: Bool, collation: Collation?, listedMax: Int) -> PathBounds? {
         var candidates: [[ValueInterval]] = []
+        var longLists: [Predicate] = []
         for conjunct in conjuncts {
             for (name, predicate) in Self.expanded(conjunct.path.string, conjunct.predicate) where name == path {
                 // An array at a position of another array is a key as a whole.
                 if predicate.looksForElement, conjunct.path.components.last?.index != nil { continue }
-                if let intervals = Self.intervals(of: predicate, in: collation) { candidates.append(intervals) }
+                if predicate.listedCount > listedMax {
+                    longLists.append(predicate)
+                } else if let intervals = Self.intervals(of: predicate, in: collation) {
+                    candidates.append(intervals)
+                }
             }
+        }
+        // Another condition may leave few of its values.
+        if !longLists.isEmpty, candidates.count + longLists.count > 1 {
+            candidates += longLists.compactMap { Self.intervals(of: $0, in: collation) }
         }
         guard var best = candidates.first else { return nil }
         if multikey {
@@ -226,12 +241,14 @@ extension Filter {
 
     /// How a wildcard index finds the documents in the answer by one path, or nil when it cannot.
     ///
-    /// - Parameter multikey: as in ``bounds(on:multikey:)``.
+    /// - Parameters:
+    ///   - multikey: as in ``bounds(on:multikey:)``.
+    ///   - listedMax: a longer list of values does not bound the path by itself.
     public func wildcardCondition(
-        on path: String, in paths: WildcardPaths, multikey: Bool, collation: Collation? = nil
+        on path: String, in paths: WildcardPaths, multikey: Bool, collation: Collation? = nil, listedMax: Int = .max
     ) -> WildcardCondition? {
         guard let parsed = try? FieldPath(path), paths.covers(parsed, below: false) else { return nil }
-        if let bounds = bounds(on: path, multikey: multikey, collation: collation),
+        if let bounds = bounds(on: path, multikey: multikey, collation: collation, listedMax: listedMax),
             bounds.intervals.allSatisfy(Self.isKeptByWildcard)
         {
             return .values(bounds)

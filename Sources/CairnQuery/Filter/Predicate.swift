@@ -64,6 +64,14 @@ indirect enum Predicate: Sendable {
         }
     }
 
+    /// How many values it lists, if it is an `$in`; otherwise 0.
+    var listedCount: Int {
+        switch self {
+        case .in(let set), .collated(.in(let set), _, _): set.values.count
+        default: 0
+        }
+    }
+
     /// Whether one value satisfies it; nil is a missing field. Arrays are taken as wholes.
     func matches(_ value: Value?) throws(QueryError) -> Bool {
         switch self {

@@ -33,8 +33,9 @@ final class LevelIterator: InternalIterator {
     }
 
     override func next() throws(StorageError) {
-        try current!.next()
-        try skipForward()
+        let table = current!
+        try table.next()
+        if table.isValid { show(table) } else { try skipForward() }
     }
 
     override func previous() throws(StorageError) {
