@@ -1,6 +1,6 @@
 import Glibc
 
-/// Spares a thread that is about to keep many small allocations most of the cost of fresh memory.
+/// Spares a thread that is about to keep many small allocations half the cost of fresh memory.
 ///
 /// glibc enlarges a thread's heap by one system call for each allocation, and the kernel then takes a fault for each
 /// page. Asked for at once, the same pages take half the time.

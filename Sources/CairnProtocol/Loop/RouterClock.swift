@@ -30,7 +30,7 @@ public protocol RouterClock: AnyObject {
     func afterOthers(_ work: @escaping () -> Void)
 
     /// To be asked before a share of long work that does not come from ``afterOthers(_:)``. True when it is to wait
-    /// there, because somebody's short request is under way.
+    /// there, because somebody's short request is under way. Asking also tells the loop that it has such work.
     func mustGiveWay() -> Bool
 
     /// Runs a step of a request: at once, or in a later turn when this one is far past its share. It is for steps that

@@ -148,7 +148,7 @@ final class LoopTurns {
         }
     }
 
-    /// Whether a share that is about to begin has to wait for a short request.
+    /// Whether a share that is about to begin has to wait for a short request. The loop counts as loaded from now on.
     func mustGiveWay() -> Bool {
         let now = LoopClock.monotonicNanoseconds
         precedence.noteLoad(at: now)
