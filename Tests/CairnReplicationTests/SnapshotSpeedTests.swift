@@ -55,6 +55,28 @@ struct SnapshotSpeedTests {
         try cluster.expectLevel()
     }
 
+    @Test func F12_aSnapshotThatCommitsWaitForGoesFirstAndAtFullSpeed() throws {
+        let (moved, stuck) = (cluster.groups[0], cluster.groups[1])
+        host.hasIdleProcessors = false
+        cluster.isolate(NodeID(2))
+        let end = cluster.now + 3_000 * SimulatedCluster.millisecond
+        try cluster.run(limit: 4_000) {
+            cluster.write(to: stuck)
+            return cluster.now > end
+        }
+        try replaceThirdNode(in: [moved])
+        cluster.heal()
+        try #require(try cluster.run { senders.count == 2 })
+        let (other, vital) = (senders[0], senders[1])
+        #expect(host.snapshotSpeed == Self.bytesPerSecond / 8)
+
+        cluster.nodes[2].kill()
+        try #require(try cluster.run(limit: 1_000) { host.snapshotSpeed == Self.bytesPerSecond * 4 })
+        try #require(try cluster.run { vital.acknowledged == vital.totalBytes })
+        #expect(other.acknowledged < other.totalBytes)
+        #expect(try cluster.run(limit: 1_000) { host.snapshotSpeed <= Self.bytesPerSecond / 8 })
+    }
+
     @Test func F12_aMoveLeavesMoreToClientsThanARepair() throws {
         host.hasIdleProcessors = false
         try replaceThirdNode(in: cluster.groups)

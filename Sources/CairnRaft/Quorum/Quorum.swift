@@ -24,6 +24,9 @@ extension Configuration {
         return best
     }
 
+    /// Whether these nodes are enough to commit.
+    package func isQuorum(_ nodes: Set<NodeID>) -> Bool { voteResult(nodes.contains) == .won }
+
     /// The state of an election in which `vote` tells each node's answer, nil while there is none.
     func voteResult(_ vote: (NodeID) -> Bool?) -> VoteResult {
         let incoming = Self.majorityVote(of: voters, vote)

@@ -98,6 +98,8 @@ public final class GroupHost {
     /// to clients.
     public var hasIdleProcessors = true
     var snapshotsAreSlowUntil: UInt64 = 0
+    /// Whether a group could commit nothing without its snapshot at the last tick. Those of other groups wait then.
+    var hasVitalSnapshot = false
     /// Where the files of snapshots are synced; nil for on the loop.
     public var background: (any BackgroundExecutor)?
     private var generator: UInt64

@@ -39,6 +39,7 @@ extension GroupHost {
         // A chunk and a tenth of a second's worth may be saved up, so that a late tick does not slow the stream down.
         let seconds = Double(min(elapsed, 1_000_000_000)) / 1_000_000_000
         if !hasIdleProcessors { snapshotsAreSlowUntil = now + Self.busyMemory }
+        hasVitalSnapshot = active.contains(where: commitsWaitForSnapshot)
         let speed = snapshotSpeed
         snapshotBudget = min(
             snapshotBudget + UInt64(Double(speed) * seconds), speed / 10 + UInt64(options.snapshotChunkBytes))
@@ -68,10 +69,20 @@ extension GroupHost {
             }
         }
         // A snapshot that comes too late is followed by the next one, which costs more than any haste.
-        if isUrgent { return options.snapshotBytesPerSecond * 4 }
+        if isUrgent || hasVitalSnapshot { return options.snapshotBytesPerSecond * 4 }
         guard now < snapshotsAreSlowUntil else { return options.snapshotBytesPerSecond }
         let isRepair = active.contains { !$0.senders.isEmpty && lacksVoter($0) }
         return options.snapshotBytesPerSecond / (isRepair ? 8 : 16)
+    }
+
+    /// Whether a group that is led here has a majority only with those that it sends snapshots. To leave room for its
+    /// clients would just keep them waiting.
+    private func commitsWaitForSnapshot(_ replica: Replica) -> Bool {
+        guard !replica.senders.isEmpty else { return false }
+        let status = replica.core.status
+        let answering = Set(status.peers.filter(\.isActive).map(\.node) + [node])
+        return status.configuration.isQuorum(answering)
+            && !status.configuration.isQuorum(answering.subtracting(replica.senders.map(\.peer)))
     }
 
     /// Whether a group that is led here has fewer voters at work than it should, and so would survive fewer losses.
@@ -148,6 +159,8 @@ extension GroupHost {
     }
 
     private func pump(_ sender: SnapshotSender, of replica: Replica) {
+        let withheld = hasVitalSnapshot && !commitsWaitForSnapshot(replica) ? exchange(&snapshotBudget, with: 0) : 0
+        defer { snapshotBudget += withheld }
         do {
             try sender.pump(now: now, budget: &snapshotBudget) { message in
                 send(message, to: sender.peer, of: replica.group)
