@@ -62,6 +62,7 @@ extension DataGroup {
         database.reclaimSpace(context)
         database.expireTransactions(context)
         endWatches(.late)
+        dismissOverdue()
         expireDocuments()
         resumeIndexBuilds()
         if database.level < clusterLevel, case .ample? = consensus?.room(for: group) { database.record(clusterLevel) }

@@ -441,6 +441,19 @@ public final class DataGroup {
         return .unavailable("the request waited too long for group \(group.rawValue)")
     }
 
+    /// Answers those whose time is well over. A leader may stay in office and commit nothing for long, while the
+    /// follower that it needs gets a snapshot; and a router of this node has no timer for its requests.
+    func dismissOverdue() {
+        guard room.count > 0, case let now = clock.nanoseconds, now > Self.overdueNanoseconds else { return }
+        for waiting in room.evict(lateAt: now - Self.overdueNanoseconds) {
+            let reason = "the request waited too long for group \(group.rawValue) to commit; its outcome is unknown"
+            later(waiting, .failure(.unavailable(reason)))
+        }
+    }
+
+    /// A result that comes a little late is worth more than an unknown one.
+    private static let overdueNanoseconds: UInt64 = 1_000_000_000
+
     /// Answers, at the next flush, those who waited for what is lost.
     func evict(after loss: WaitingRoom.Loss, _ reason: String) {
         for (waiting, mayHaveActed) in room.evict(after: loss) {

@@ -195,6 +195,20 @@ final class WaitingRoom {
         }
     }
 
+    /// Takes out the requests that wait for the log and were late at that time. O(requests).
+    func evict(lateAt time: UInt64) -> [Waiting] {
+        let isLate = { (waiting: Waiting) in waiting.isLate(at: time) }
+        let late = (held.map(\.waiting) + forTerm.elements + forTurn + forIndex.map(\.waiting)).filter(isLate)
+        guard !late.isEmpty else { return [] }
+        held.removeAll { isLate($0.waiting) }
+        forTurn.removeAll(where: isLate)
+        forIndex.removeAll { isLate($0.waiting) }
+        for waiting in exchange(&forTerm, with: FairQueue()).elements where !isLate(waiting) {
+            seat(waiting, until: .term)
+        }
+        return late
+    }
+
     // MARK: - Watches
 
     var watchCount: Int { watches.count }

@@ -56,6 +56,27 @@ import Testing
         #expect((4...8).contains(group.proposals - before))
     }
 
+    @Test(arguments: [1, 400], [false, true])
+    func F12_aWriteToALeaderThatCommitsNothingEndsAfterItsTime(count: Int, isNewInOffice: Bool) throws {
+        group.commits = false
+        if isNewInOffice {
+            try group.loseOffice(losingEntries: true)
+            try group.becomeLeader()
+        }
+        write(.insert, (0..<count).map { ["_id": Value($0)] }, budgetMilliseconds: 5_000)
+        insert(400..<401)
+        for expected: [Int64] in [[], [-1]] {
+            clock.schedule(afterNanoseconds: 4_000_000_000) { self.group.replica.tick() }
+            try finish()
+            #expect(answers == expected)
+        }
+        group.replica.checkInvariants()
+        group.commits = true
+        try finish()
+        #expect(answers == [-1, 1])
+        #expect(group.replica.largeWritePace.underWay == 0)
+    }
+
     @Test func F01_besideSmallRequestsSharesAreShortAndPauseWhileThoseGoOn() throws {
         let before = group.proposals
         insert(0..<400)
