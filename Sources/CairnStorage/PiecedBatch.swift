@@ -2,10 +2,17 @@
 /// do the copying.
 @usableFromInline
 package struct PiecedBatch: Sendable {
+    enum Part {
+        case operations(WriteBatch)
+        case put(key: [UInt8], sharing: ArraySlice<UInt8>)
+    }
+
     /// The operations since the last piece. Others only append to it.
     @usableFromInline package var tail = WriteBatch()
     /// The bytes of those before. In the encoding they follow each other from ``firstPieceOffset`` on.
     package private(set) var pieces: [ArraySlice<UInt8>] = []
+    /// The same as operations.
+    private var partsInPieces: [Part] = []
     @usableFromInline var countInPieces = 0
     @usableFromInline var bytesInPieces = 0
     /// The last puts of ``tail`` that a later one may replace, oldest first.
@@ -25,12 +32,16 @@ package struct PiecedBatch: Sendable {
     @inlinable package var addedCount: Int { count &+ replacedCount }
     @inlinable package var byteCount: Int { bytesInPieces &+ tail.byteCount }
 
+    var parts: [Part] { partsInPieces + [.operations(tail)] }
+
     package mutating func put(_ key: [UInt8], sharing value: ArraySlice<UInt8>) {
         precondition(value.count <= WriteBatch.valueBytesMax, "a value of \(value.count) bytes is too long")
-        tail.begin(.put, key.count)
-        tail.bytes.append(contentsOf: key)
-        tail.appendVarint(value.count)
         endTail()
+        var head = WriteBatch()
+        head.begin(.put, key.count)
+        head.bytes.append(contentsOf: key)
+        head.appendVarint(value.count)
+        add(head, as: .put(key: key, sharing: value))
         pieces.append(value)
         bytesInPieces += value.count
     }
@@ -55,15 +66,16 @@ package struct PiecedBatch: Sendable {
 
     package mutating func append(sharing batch: WriteBatch) {
         endTail()
-        add(batch)
+        add(batch, as: .operations(batch))
     }
 
     private mutating func endTail() {
-        add(exchange(&tail, with: WriteBatch()))
-        replaceable = []
+        add(tail, as: .operations(tail))
+        (tail, replaceable) = (WriteBatch(), [])
     }
 
-    private mutating func add(_ batch: WriteBatch) {
+    private mutating func add(_ batch: WriteBatch, as part: Part) {
+        partsInPieces.append(part)
         pieces.append(batch.encodedSlice.dropFirst(WriteBatch.headerBytes))
         countInPieces += batch.count
         bytesInPieces += batch.byteCount - WriteBatch.headerBytes

@@ -88,6 +88,34 @@ import Testing
         #expect(wrong.isEmpty)
     }
 
+    @Test func aBatchThatIsSortedInPiecesLeavesWhatItsJoinedOneWould() throws {
+        var random = SeededGenerator(seed: 5)
+        var expected: [UInt8: [UInt8]] = [:]
+        var (batch, bytes) = (PiecedBatch(), [UInt8]())
+        for _ in 0..<400 {
+            let key = UInt8.random(in: 0..<100, using: &random)
+            let value = random.bytes(random.oneIn(20) ? LentValues.byteCount : 30)
+            expected[key] = value
+            switch Int.random(in: 0..<4, using: &random) {
+            case 0: batch.put([key], sharing: value[...])
+            case 1: batch.tail.put([key], value)
+            case 2: batch.replace([key], with: value[...])
+            default:
+                var deletion = WriteBatch()
+                deletion.delete([key])
+                batch.append(sharing: deletion)
+                expected[key] = nil
+            }
+        }
+        let sorted = try #require(SortedBatch(batch, at: Version(1)))
+        sorted.memtable.checkInvariants()
+        try engine.apply(batch.join(behind: &bytes), sorted: sorted, at: Version(1), mark: 1)
+        batch.tail.deleteRange(from: [0], to: [1])
+        #expect(SortedBatch(batch, at: Version(2)) == nil)
+        let wrong = try (0..<100 as Range<UInt8>).filter { try engine.get([$0]) != expected[$0]?[...] }
+        #expect(wrong.isEmpty)
+    }
+
     @Test func writesAreChosenByTheBeginningOfTheirKeys() {
         var wanted = WriteBatch()
         wanted.put([0, 0, 1, 2, 9], [5])

@@ -7,13 +7,14 @@ package struct UnpackedEntry: Sendable {
     /// Those of its writes that the database itself takes notice of.
     let noted: WriteBatch
 
-    init(_ payload: ProposalPayload, sortsAbove writesMax: Int) {
+    /// - Parameter ahead: its batch, if that is sorted already.
+    init(_ payload: ProposalPayload, sortsAbove writesMax: Int, ahead: SortedBatch? = nil) {
         self.payload = payload
         guard payload.batch.count > writesMax else {
             (sorted, noted) = (nil, payload.batch)
             return
         }
-        sorted = SortedBatch(payload.batch, at: payload.version)
+        sorted = ahead ?? SortedBatch(payload.batch, at: payload.version)
         noted = payload.batch.writes { CollectionID($0) == .system || CollectionID($0) == CollectionTotals.markOwner }
     }
 }

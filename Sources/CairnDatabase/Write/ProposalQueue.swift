@@ -35,10 +35,13 @@ struct ProposalQueue {
             }
         }
 
-        /// What another thread may do while this is compressed.
-        func sorting(above writesMax: Int) -> WorkDoneOnce<UnpackedEntry>? {
+        /// What another thread may do while this is joined and compressed.
+        func sorting(at version: Version, above writesMax: Int) -> WorkDoneOnce<UnpackedEntry>? {
             guard pieces.count > writesMax else { return nil }
-            return WorkDoneOnce { [joining] in UnpackedEntry(joining.outcome().payload, sortsAbove: writesMax) }
+            return WorkDoneOnce { [pieces, joining] in
+                let sorted = SortedBatch(pieces, at: version)
+                return UnpackedEntry(joining.outcome().payload, sortsAbove: writesMax, ahead: sorted)
+            }
         }
 
         var isDone: Bool { packed.withLock { $0 != nil } }
@@ -111,7 +114,7 @@ struct ProposalQueue {
         inFlight.append(
             InFlight(
                 position: openPosition, payload: payload, byteCount: batch.byteCount, packing: packing,
-                sorting: packing?.sorting(above: writesAppliedAtOnce)))
+                sorting: packing?.sorting(at: version, above: writesAppliedAtOnce)))
         closedCount += 1
         inFlightBytes += batch.byteCount
         openPosition += 1

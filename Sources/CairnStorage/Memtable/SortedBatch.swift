@@ -13,8 +13,15 @@ package struct SortedBatch: Sendable {
             Engine.insert(batch, version.rawValue, into: memtable)
         } else {
             // So many are the index entries of one document, which come in their order.
-            memtable = TreeMemtable(mostlyAscending: batch, version: version.rawValue)
+            memtable = TreeMemtable(mostlyAscending: [.operations(batch)], version: version.rawValue)
         }
+    }
+
+    /// Of a batch that is not joined yet, whose long values it shares; nil if that has range deletions.
+    package init?(_ batch: PiecedBatch, at version: Version) {
+        for case .operations(let part) in batch.parts where part.rangeDeletions > 0 { return nil }
+        (self.version, count) = (version, batch.count)
+        memtable = TreeMemtable(mostlyAscending: batch.parts, version: version.rawValue)
     }
 
     /// Takes in the puts and deletions that were added to its batch.

@@ -28,9 +28,20 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
     }
 
     /// With the operations of a batch that has no range deletions. Nobody else knows it yet, so no lock is taken.
-    init(mostlyAscending batch: WriteBatch, version: UInt64) {
+    init(mostlyAscending parts: [PiecedBatch.Part], version: UInt64) {
         tree = OrderedTree()
-        tree.insert(mostlyAscending: batch, version: version)
+        for part in parts {
+            switch part {
+            case .operations(let batch): tree.insert(mostlyAscending: batch, version: version)
+            case .put(let key, let value):
+                lentValues.keep(value)
+                sharedBytes += value.count
+                key[...].withBorrowedBytes { key in
+                    // Safety: `lentValues` holds the value's array, which neither moves nor changes while it is shared.
+                    value.withBorrowedBytes { tree.insert(key, pointingTo: $0, version: version) }
+                }
+            }
+        }
         publish()
     }
 
