@@ -29,6 +29,6 @@ extension Pipeline {
 }
 
 extension Document {
-    /// `Array(bytes)` would share a buffer that holds nothing else.
+    /// `compacted()` keeps a buffer that holds nothing else, and with it that buffer's reference count.
     fileprivate var unshared: Document { Document(trusted: bytes.map { $0 }[...]) }
 }

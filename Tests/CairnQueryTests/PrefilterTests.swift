@@ -27,7 +27,8 @@ struct PrefilterTests {
         #expect(verdicts.count == 2)
     }
 
-    @Test(arguments: ["$eq", "$lt", "$lte", "$gt", "$gte"]) func ofValuesAtTheirEnds(comparison: String) throws {
+    @Test(arguments: ["$eq", "$ne", "$lt", "$lte", "$gt", "$gte"])
+    func ofValuesAtTheirEnds(comparison: String) throws {
         let doubles: [Double] = [-.infinity, -0x1p63, -1.5, -0.0, 0x1p53, 0x1p63, .infinity]
         let integers: [Int64] = [.min, -1, 0, 1 << 53, 1 << 53 + 1, .max]
         let families: [[Value]] = [
@@ -42,6 +43,14 @@ struct PrefilterTests {
                     #expect(try verdict(of: filter, on: document) == filter.matches(document), "\(value), \(constant)")
                 }
             }
+        }
+    }
+
+    @Test(arguments: [false, true]) func ofWhetherAFieldExists(exists: Bool) throws {
+        let filter = try Filter(parsing: ["a": ["$exists": .bool(exists)]])
+        let values: [Value] = [.null, .undefined, false, true, 0, "", [], ["b": 1]]
+        for document: Document in values.map({ ["a": $0] }) + [["b": 1]] {
+            #expect(try verdict(of: filter, on: document) == filter.matches(document), "\(document)")
         }
     }
 

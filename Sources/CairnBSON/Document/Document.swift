@@ -141,7 +141,7 @@ public struct Document: Sendable, ExpressibleByDictionaryLiteral, CustomStringCo
     /// The first element, or nil in an empty document. Commands carry their name there.
     public var first: Element? { element(at: 0) }
 
-    /// A document with the same bytes that shares its storage with nothing else.
+    /// A document with the same bytes that keeps no other bytes in memory.
     public func compacted() -> Document { Document(trusted: ArraySlice(Array(bytes))) }
 
     /// Relaxed Extended JSON.

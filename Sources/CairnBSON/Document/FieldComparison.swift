@@ -5,7 +5,7 @@ package struct FieldComparison: Sendable {
     /// How the field stands to the constant.
     package enum Outcome: Sendable {
         case less, equal, greater
-        case missingOrNull
+        case missing, null
         /// Anything else: an array, NaN, a decimal, a value of another family.
         case unknown
     }
@@ -48,7 +48,7 @@ package struct FieldComparison: Sendable {
         unsafe frame.withUnsafeBytes { frame in
             unsafe bytes.withUnsafeBytes { bytes in
                 var walker = unsafe ElementWalker(frame)
-                guard unsafe walker.advance(toName: .init(rebasing: bytes[..<nameCount])) else { return .missingOrNull }
+                guard unsafe walker.advance(toName: .init(rebasing: bytes[..<nameCount])) else { return .missing }
                 return unsafe outcome(at: walker, text: .init(rebasing: bytes[nameCount...]))
             }
         }
@@ -69,7 +69,7 @@ package struct FieldComparison: Sendable {
             // Without its length and its zero.
             let own = unsafe UnsafeRawBufferPointer(start: start + 4, count: walker.valueEnd - walker.valueStart - 5)
             return Self.order(unsafe compareBytes(own, text), 0)
-        case (.null, _): return .missingOrNull
+        case (.null, _): return .null
         default: return .unknown
         }
     }

@@ -144,7 +144,7 @@ final class RecordSource {
 
     /// Moves to the next document that matches; false when there is none.
     ///
-    /// - Parameter filter: the one that the access was planned for, so the same each time; nil when all documents match.
+    /// - Parameter filter: the one that the access was planned for, so the same each time; nil when all match.
     func next(matching filter: @autoclosure () -> Filter?) throws -> Bool {
         if let scanFilter, let cursor { return try nextScanned(cursor) { try scanFilter.match(at: $0) } }
         var filter = filter()
