@@ -96,6 +96,8 @@ public struct GroupDatabaseOptions: Sendable {
     public var indexEntryBytesMax = 1 << 20
     /// Session records that the leader keeps decoded.
     public var cachedSessionsMax = 10_000
+    /// Bytes of them at which it lets go of them.
+    var cachedSessionBytes = 16 << 20
     /// Distinguishes this process' cursors from those of any other, so that a cursor is never taken for another node's:
     /// give a random number.
     public var cursorSeed: UInt64 = 0

@@ -112,7 +112,7 @@ extension Evaluator {
         of id: SessionStamp, _ changes: [CollectionID: CollectionTotals], _ context: EvaluationContext
     ) throws {
         let session = Self.lastCommit(of: id)
-        let isNewest = try sessionRecord(session).map { $0.transactionNumber < id.transactionNumber } ?? true
+        let isNewest = try sessionRecord(session, for: id).map { $0.transactionNumber < id.transactionNumber } ?? true
         try count(changes)
         guard isNewest else { return }
         let now = ages.stamp(context)
@@ -125,7 +125,8 @@ extension Evaluator {
         let transaction = transactions.all[id]
         guard let record = transaction?.record ?? transactions.staged.finished[id] else {
             transactions.close(id)
-            let isCommitted = try sessionRecord(Self.lastCommit(of: id))?.transactionNumber == id.transactionNumber
+            let last = try sessionRecord(Self.lastCommit(of: id), for: id)
+            let isCommitted = last?.transactionNumber == id.transactionNumber
             return GroupReply(OutcomeReply(isCommitted ? .committed(nil) : .aborted))
         }
         if let transaction, transaction.since + Self.stagingPatienceMilliseconds < context.monotonicMilliseconds {

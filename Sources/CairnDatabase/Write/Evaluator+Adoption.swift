@@ -95,7 +95,7 @@ extension Evaluator {
     func withAdopted(
         _ record: SessionRecord, _ stamp: SessionStamp, _ session: SessionID, by copy: CollectionID
     ) throws -> SessionRecord {
-        guard let adopted = try adoptedRecord(session, of: copy) else { return record }
+        guard let adopted = try adoptedRecord(session, of: copy, for: stamp) else { return record }
         if adopted.transactionNumber > stamp.transactionNumber {
             throw Self.transactionTooOld(stamp, newest: adopted.transactionNumber)
         }
@@ -120,8 +120,10 @@ extension Evaluator {
     }
 
     /// What came along with a copy about a session; nil for nothing.
-    func adoptedRecord(_ session: SessionID, of collection: CollectionID) throws -> SessionRecord? {
-        try view.get(AdoptedSessions.key(collection, session)[...]).map { try SessionRecord(decoding: $0) }
+    func adoptedRecord(
+        _ session: SessionID, of collection: CollectionID, for stamp: SessionStamp
+    ) throws -> SessionRecord? {
+        try view.get(AdoptedSessions.key(collection, session)[...]).map { try SessionRecord(decoding: $0, for: stamp) }
     }
 
     /// Deletes what copies brought along, once no client tries so old a write again.

@@ -29,7 +29,7 @@ extension Evaluator {
     /// Whether a statement about many documents of the collection has come a part of its way, and goes on.
     func isChangingMany(in collection: CollectionID, _ context: EvaluationContext) -> Bool {
         let now = ages.stamp(context)
-        return sessions.values.contains { record in
+        return sessions.all.contains { record in
             record.isUnderWay(in: collection) && record.milliseconds + Self.abandonedMilliseconds > now
         }
     }

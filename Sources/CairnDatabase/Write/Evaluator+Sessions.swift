@@ -19,7 +19,7 @@ extension Evaluator {
         _ stamp: SessionStamp, _ session: SessionID, _ context: EvaluationContext
     ) throws -> SessionRecord {
         let now = ages.stamp(context)
-        if let known = try sessionRecord(session) {
+        if let known = try sessionRecord(session, for: stamp) {
             guard known.transactionNumber <= stamp.transactionNumber else {
                 throw Self.transactionTooOld(stamp, newest: known.transactionNumber)
             }
@@ -55,7 +55,9 @@ extension Evaluator {
         var record = record
         func add(_ statements: ArraySlice<Int32>, under part: Int32) throws {
             let other = SessionID(stamp, part: part)
-            let records = [try sessionRecord(other), try copy.flatMap { try adoptedRecord(other, of: $0) }]
+            let records = [
+                try sessionRecord(other, for: stamp), try copy.flatMap { try adoptedRecord(other, of: $0, for: stamp) },
+            ]
             for case let known? in records where known.transactionNumber >= stamp.transactionNumber {
                 guard known.transactionNumber == stamp.transactionNumber else {
                     throw Self.transactionTooOld(stamp, newest: known.transactionNumber)
@@ -92,20 +94,19 @@ extension Evaluator {
                 + "txnNumber \(newest), has already started")
     }
 
-    /// The session's record as the tip has it.
-    func sessionRecord(_ session: SessionID) throws -> SessionRecord? {
+    /// The session's record as the tip has it. That of another write than `stamp`'s may lack its results.
+    func sessionRecord(_ session: SessionID, for stamp: SessionStamp) throws -> SessionRecord? {
         if let transaction { return transaction.sessions[session] }
         if let cached = sessions[session] { return cached }
         guard let bytes = try view.get(session.key.bytes[...]) else { return nil }
-        return try SessionRecord(decoding: bytes)
+        return try SessionRecord(decoding: bytes, for: stamp)
     }
 
     /// Writes a session's record into the open batch.
     func store(_ record: SessionRecord, of session: SessionID) {
         if let transaction { return transaction.store(record, of: session) }
         if !options.defects.contains(.keepSessionsInMemory) { put(session.key.bytes, record.encoded()[...]) }
-        if sessions.count >= options.cachedSessionsMax { sessions.removeAll(keepingCapacity: true) }
-        sessions[session] = record
+        sessions.store(record, of: session, countMax: options.cachedSessionsMax, bytesMax: options.cachedSessionBytes)
     }
 
     /// Says which statements of a numbered write were carried out here, or in the groups of the collection that this
@@ -119,7 +120,8 @@ extension Evaluator {
         var executed: [ExecutedStatement] = []
         var record = SessionRecord(transactionNumber: stamp.transactionNumber, milliseconds: 0)
         let session = SessionID(stamp, part: request.part)
-        for known in [try sessionRecord(session), try adoptedRecord(session, of: request.collection)] {
+        let own = try sessionRecord(session, for: stamp)
+        for known in [own, try adoptedRecord(session, of: request.collection, for: stamp)] {
             guard let known, known.transactionNumber >= stamp.transactionNumber else { continue }
             guard known.transactionNumber == stamp.transactionNumber else {
                 throw Self.transactionTooOld(stamp, newest: known.transactionNumber)
@@ -149,49 +151,5 @@ extension Evaluator {
         }
         let term = request.attempt == nil ? nil : tip.term
         return GroupReply(ExecutedReply(statements: executed, image: image, higherClaim: higher, term: term))
-    }
-
-    /// Records that one request looks at. There may be as many as clients ever had sessions, and others wait meanwhile.
-    static let expiredAtOnce = 2_000
-
-    /// The records from where a request to expire some is to begin.
-    static func sessionRecords(for request: GroupRequest, in view: ReadView) throws -> RangeCursor {
-        let after = ExpireSessionsBody(request.body).resume.map { Array($0.data) + [0] }
-        let lower = SystemKey.prefix(.session) + (after ?? [])
-        return try view.range(lower: lower[...], upper: SystemKey.prefixEnd(.session)[...])
-    }
-
-    /// Shrinks records that are old, and removes those that are older still.
-    ///
-    /// It looks at some of them and answers where to go on (`next`), if there are more.
-    func expireSessions(_ request: GroupRequest, _ context: EvaluationContext) throws -> GroupReply {
-        // Both were counted back from a wall clock that may have been set since the term began.
-        let excess = Int64(clamping: ages.excess(context))
-        let asked = ExpireSessionsBody(request.body)
-        let before = UInt64(clamping: asked.resultsBefore - excess)
-        let forget = UInt64(clamping: asked.sessionsBefore - excess)
-        var shrunk: [(key: [UInt8], record: SessionRecord)] = []
-        var removed: [[UInt8]] = []
-        var count = 0
-        var next: [UInt8]?
-        let cursor = try Self.sessionRecords(for: request, in: view)
-        while try cursor.next() {
-            count += 1
-            let (milliseconds, isExpired) = try SessionRecord.age(in: cursor.value)
-            if milliseconds < forget {
-                removed.append(Array(cursor.key))
-            } else if milliseconds < before, !isExpired {
-                shrunk.append((Array(cursor.key), try SessionRecord(decoding: cursor.value).expired()))
-            }
-            if count == Self.expiredAtOnce {
-                next = Array(cursor.key.dropFirst(KeySpace.prefixBytes))
-                break
-            }
-        }
-        for (key, record) in shrunk { put(key, record.encoded()[...]) }
-        for key in removed { delete(key) }
-        if asked.resume == nil { try forgetAdoptedSessions(context) }
-        if !shrunk.isEmpty || !removed.isEmpty { sessions.removeAll(keepingCapacity: true) }
-        return GroupReply(ExpireSessionsReply(expired: shrunk.count, forgotten: removed.count, resume: next))
     }
 }

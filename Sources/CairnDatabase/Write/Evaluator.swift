@@ -32,7 +32,7 @@ final class Evaluator {
     /// Whether it consists of statements, which can wait for room. What a node asks of itself comes one at a time.
     private(set) var hasStatements = false
 
-    var sessions: [SessionID: SessionRecord] = [:]
+    var sessions = SessionCache()
     var claims: [SessionID: WriteClaim] = [:]
     /// Until when, by the monotonic clock, no statement about many documents of a collection begins.
     var quietUntil: [CollectionID: UInt64] = [:]

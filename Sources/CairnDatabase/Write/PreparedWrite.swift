@@ -19,6 +19,8 @@ public struct PreparedWrite: Sendable {
     var found: [Int: FoundRecords] = [:]
     /// The documents whose time was over, if it is to delete those.
     var expired: Expiry.Step?
+    /// The same for sessions.
+    var oldSessions: SessionExpiry?
     /// What takes long to work out from their documents.
     var done: [Int: [DocumentWork.Kind: DocumentWork.Done]] = [:]
     /// How often the same statement was prepared. After a few times the write goes on wherever it leads: its documents

@@ -11,6 +11,12 @@ struct SessionID: Hashable {
         low = stamp.sessionLow
     }
 
+    /// Nil for another key than a session's.
+    init?(key: ArraySlice<UInt8>) {
+        guard case .session(let high, let low) = SystemKey(key) else { return nil }
+        (self.high, self.low) = (high, low)
+    }
+
     /// Under which a part of a large write is remembered: the session itself for the first.
     ///
     /// A record is written anew whenever statements are added to it. With one for each thousand statements, that takes
@@ -131,8 +137,13 @@ struct SessionRecord: Hashable {
 
     /// Whether a statement about many documents of the collection has come a part of its way.
     func isUnderWay(in collection: CollectionID) -> Bool {
-        results.statements.contains { results[$0]?.after?.starts(with: KeySpace.prefix(collection, .records)) == true }
+        results.unfinished.contains { results[$0]?.after?.starts(with: KeySpace.prefix(collection, .records)) == true }
     }
+
+    var hasUnfinishedStatement: Bool { !results.unfinished.isEmpty }
+
+    /// About those of its encoding.
+    var byteCount: Int { 32 + executed.count * 8 + results.byteCount + results.imageBytes }
 
     /// The record that is left of one whose results are too old to keep.
     func expired() -> SessionRecord {
@@ -148,7 +159,7 @@ struct SessionRecord: Hashable {
     private func rangeIndex(_ statement: Int32) -> Int { executed.partitionPoint { $0.upperBound >= statement } }
 
     func encoded() -> [UInt8] {
-        var writer = ByteWriter(reserving: 32 + executed.count * 8 + results.byteCount)
+        var writer = ByteWriter(reserving: byteCount)
         writer.append(1 as UInt8)
         writer.append(isExpired ? 1 : 0 as UInt8)
         writer.append(transactionNumber)
@@ -162,24 +173,29 @@ struct SessionRecord: Hashable {
         return writer.bytes
     }
 
-    /// When a record was written, and whether its results were dropped, without a look at them.
-    ///
-    /// - Throws: ``ProtocolError``.
-    static func age(in bytes: ArraySlice<UInt8>) throws(ProtocolError) -> (milliseconds: UInt64, isExpired: Bool) {
+    /// A record without its statements, whose results may be megabytes to check.
+    init(headOf bytes: ArraySlice<UInt8>) throws(ProtocolError) {
         var reader = ByteReader(bytes)
+        try self.init(headFrom: &reader)
+    }
+
+    private init(headFrom reader: inout ByteReader) throws(ProtocolError) {
         guard try reader.integer(UInt8.self) == 1 else { throw ProtocolError("session record: format") }
-        let isExpired = try reader.integer(UInt8.self) == 1
-        _ = try reader.integer(Int64.self)
-        return (try reader.integer(UInt64.self), isExpired)
+        isExpired = try reader.integer(UInt8.self) == 1
+        transactionNumber = try reader.integer(Int64.self)
+        milliseconds = try reader.integer(UInt64.self)
+    }
+
+    /// The whole record if it is of the same write as `stamp`, else its head.
+    init(decoding bytes: ArraySlice<UInt8>, for stamp: SessionStamp) throws(ProtocolError) {
+        let head = try SessionRecord(headOf: bytes)
+        self = head.transactionNumber == stamp.transactionNumber ? try SessionRecord(decoding: bytes) : head
     }
 
     /// - Throws: ``ProtocolError``.
     init(decoding bytes: ArraySlice<UInt8>) throws(ProtocolError) {
         var reader = ByteReader(bytes)
-        guard try reader.integer(UInt8.self) == 1 else { throw ProtocolError("session record: format") }
-        isExpired = try reader.integer(UInt8.self) == 1
-        transactionNumber = try reader.integer(Int64.self)
-        milliseconds = try reader.integer(UInt64.self)
+        try self.init(headFrom: &reader)
         for _ in 0..<(try reader.count(ofAtLeast: 8)) {
             let first = try reader.integer(Int32.self)
             let last = try reader.integer(Int32.self)

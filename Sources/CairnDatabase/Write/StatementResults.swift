@@ -32,6 +32,8 @@ struct StatementResults: Hashable {
     /// The entries without their images, which may be too long to be copied.
     private var bytes: [UInt8] = []
     private var images: [Int32: Document] = [:]
+    /// The statements about many documents that are not done.
+    private(set) var unfinished: Set<Int32> = []
 
     private static let entryBytesMin = 13
 
@@ -39,6 +41,7 @@ struct StatementResults: Hashable {
 
     /// Of the encoding, without images.
     var byteCount: Int { 4 + bytes.count }
+    var imageBytes: Int { images.isEmpty ? 0 : images.values.reduce(0) { $0 + $1.byteCount } }
 
     /// Ascending.
     var statements: some Sequence<Int32> { places.lazy.map { $0.statement } }
@@ -61,6 +64,8 @@ struct StatementResults: Hashable {
             var result = newValue
             let image = result?.image.take()
             if image != nil || !images.isEmpty { images[statement] = image }
+            if !unfinished.isEmpty { unfinished.remove(statement) }
+            if result?.after != nil { unfinished.insert(statement) }
             var entry = ByteWriter(reserving: 3 * Self.entryBytesMin)
             if let result { Self.appendEntry(statement, result, to: &entry) }
 

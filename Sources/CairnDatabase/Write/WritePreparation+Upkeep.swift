@@ -8,7 +8,7 @@ extension WritePreparation {
     /// - Returns: whether the request is such work.
     func readForUpkeep(_ prepared: inout PreparedWrite) -> Bool {
         switch (request.operation, collection) {
-        case (.expireSessions, _): try? readSessionRecords()
+        case (.expireSessions, _): prepared.oldSessions = try? findOldSessions()
         case (.buildIndex, let collection?): try? readForIndexBuild(of: collection)
         case (.expireDocuments, let collection?):
             prepared.expired = try? Expiry(request, in: collection)?.records(
@@ -22,10 +22,10 @@ extension WritePreparation {
         return true
     }
 
-    private func readSessionRecords() throws {
-        let cursor = try Evaluator.sessionRecords(for: request, in: ReadView(engine: engine, version: nil))
-        var count = 0
-        while count < Evaluator.expiredAtOnce, try cursor.next() { count += 1 }
+    private func findOldSessions() throws -> SessionExpiry {
+        let step = try SessionExpiry(ExpireSessionsBody(request.body), in: ReadView(engine: engine, version: nil))
+        for session in step.due { _ = try engine.get(session.key.bytes) }
+        return step
     }
 
     private func readForIndexBuild(of collection: CollectionState) throws {
