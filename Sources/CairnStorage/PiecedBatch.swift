@@ -13,6 +13,8 @@ package struct PiecedBatch: Sendable {
     package private(set) var pieces: [ArraySlice<UInt8>] = []
     /// The same as operations.
     private var partsInPieces: [Part] = []
+    /// The first of them that came sorted.
+    private(set) var presorted: (place: Int, writes: PresortedWrites)?
     @usableFromInline var countInPieces = 0
     @usableFromInline var bytesInPieces = 0
     /// The last puts of ``tail`` that a later one may replace, oldest first.
@@ -33,6 +35,12 @@ package struct PiecedBatch: Sendable {
     @inlinable package var byteCount: Int { bytesInPieces &+ tail.byteCount }
 
     var parts: [Part] { partsInPieces + [.operations(tail)] }
+
+    var rangeDeletions: Int {
+        var count = 0
+        for case .operations(let part) in parts { count += part.rangeDeletions }
+        return count
+    }
 
     package mutating func put(_ key: [UInt8], sharing value: ArraySlice<UInt8>) {
         precondition(value.count <= WriteBatch.valueBytesMax, "a value of \(value.count) bytes is too long")
@@ -64,8 +72,10 @@ package struct PiecedBatch: Sendable {
         replaceable.append((key, start..<tail.byteCount))
     }
 
-    package mutating func append(sharing batch: WriteBatch) {
+    /// - Parameter sorted: made of `batch`.
+    package mutating func append(sharing batch: WriteBatch, sorted: PresortedWrites? = nil) {
         endTail()
+        if presorted == nil, let sorted { presorted = (partsInPieces.count, sorted) }
         add(batch, as: .operations(batch))
     }
 
@@ -89,8 +99,8 @@ package struct PiecedBatch: Sendable {
         for byte in 0..<4 { bytes.append(UInt8(truncatingIfNeeded: count >> (8 * byte))) }
         for piece in pieces { bytes.append(contentsOf: piece) }
         bytes.append(contentsOf: tail.encodedSlice.dropFirst(WriteBatch.headerBytes))
-        do { return try WriteBatch(decoding: bytes[start...]) } catch {
-            preconditionFailure("the pieces of a batch do not make one: \(error)")
-        }
+        let joined = WriteBatch(trusted: bytes[start...], count: count, rangeDeletions: rangeDeletions)
+        assert((try? WriteBatch(decoding: joined.encodedSlice)) != nil, "the pieces of a batch do not make one")
+        return joined
     }
 }

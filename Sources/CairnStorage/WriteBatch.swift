@@ -50,6 +50,14 @@ public struct WriteBatch: Sendable, Hashable {
         rangeDeletions = ranges
     }
 
+    /// Of bytes that were put together from other batches.
+    init(trusted encoded: ArraySlice<UInt8>, count: Int, rangeDeletions: Int) {
+        bytes = []
+        decoded = encoded
+        self.count = count
+        self.rangeDeletions = rangeDeletions
+    }
+
     public var isEmpty: Bool { count == 0 }
 
     /// The size of ``encoded``.

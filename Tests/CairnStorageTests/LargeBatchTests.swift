@@ -116,6 +116,29 @@ import Testing
         #expect(wrong.isEmpty)
     }
 
+    /// With an overlap, a key of theirs was written before them, too.
+    @Test(arguments: [false, true])
+    func writesThatWereSortedAheadGetTheirVersionAndKeepTheirPlace(overlap: Bool) throws {
+        func key(_ number: Int) -> [UInt8] { [1, UInt8(number >> 8), UInt8(number & 255)] }
+        var (bulk, batch, bytes) = (WriteBatch(), PiecedBatch(), [UInt8]())
+        // Twice, so that the tree's separators are entries that were replaced.
+        for value in [[1], [2]] as [[UInt8]] { for number in 0..<10_000 { bulk.put(key(number), value) } }
+        batch.tail.put(key(10_000), [0])
+        if overlap { batch.put(key(5), sharing: [0]) }
+        let ahead = PresortedWrites(bulk)
+        batch.append(sharing: bulk, sorted: ahead)
+        for number in stride(from: 0, to: 10_000, by: 2) { batch.tail.delete(key(number)) }
+        let sorted = try #require(SortedBatch(batch, at: Version(7)))
+        sorted.memtable.checkInvariants()
+        #expect(sorted.memtable.entryCount == 10_001)
+        // It is used up, and a second one is sorted anew.
+        #expect(SortedBatch(batch, at: Version(8))?.memtable.entryCount == 10_001)
+        try engine.apply(batch.join(behind: &bytes), sorted: sorted, at: Version(7), mark: 1)
+        let wrong = try (0..<10_000).filter { try engine.get(key($0), at: Version(7)) != ($0 % 2 == 0 ? nil : [2]) }
+        #expect(wrong.isEmpty)
+        #expect(try engine.get(key(10_000)) == [0] && engine.get(key(5), at: Version(6)) == nil)
+    }
+
     @Test func writesAreChosenByTheBeginningOfTheirKeys() {
         var wanted = WriteBatch()
         wanted.put([0, 0, 1, 2, 9], [5])

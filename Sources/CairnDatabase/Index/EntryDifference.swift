@@ -24,6 +24,7 @@ struct BulkEntries: @unchecked Sendable {
     let table = TipTable()
     /// Of keys and values.
     let byteCount: Int
+    var sorted: PresortedWrites?
 
     var count: Int { batch.count }
 

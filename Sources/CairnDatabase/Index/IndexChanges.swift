@@ -23,6 +23,16 @@ struct IndexChanges {
     /// The same entries as one bulk.
     var inBulk: IndexChanges { IndexChanges(bulks: [BulkEntries(self)], byteCount: byteCount) }
 
+    /// Sorts a bulk that will be a memtable of its own, while the group's other writes do not wait for that yet.
+    ///
+    /// - Returns: whether there is one.
+    @discardableResult
+    mutating func presort(_ options: GroupDatabaseOptions) -> Bool {
+        guard let place = bulks.firstIndex(where: { $0.count > options.writesAppliedAtOnce }) else { return false }
+        bulks[place].sorted = PresortedWrites(bulks[place].batch)
+        return true
+    }
+
     /// Without the bulks.
     var batch: WriteBatch {
         var batch = WriteBatch()
@@ -153,7 +163,7 @@ extension Evaluator {
         // Of many who change one document side by side, all but one would work in vain; and the entries of a small
         // document may be as large as the largest.
         if hasStatements, !hasWritten { try requireRoom() }
-        let document = new ?? old ?? Document()
+        let (document, isProposed) = (new ?? old ?? Document(), transaction == nil)
         let known = try work(.entries, on: document, replacing: old, of: statement, isLong: true) { [options] in
             var (differences, byteCount, singleCount) = ([IndexID: EntryDifference](), 0, 0)
             for index in indexes {
@@ -163,6 +173,10 @@ extension Evaluator {
                 byteCount += difference.changes.byteCount
                 singleCount += difference.changes.singleCount
                 guard byteCount <= options.changeBytesMax else { throw index.entriesTooLarge }
+            }
+            // A memtable begins with one such bulk.
+            for index in indexes where isProposed {
+                if differences[index.id]?.changes.presort(options) == true { break }
             }
             return differences
         }

@@ -99,7 +99,9 @@ extension Evaluator {
                 }
                 (count, freed) = (count + 1, freed + old.size)
             }
-            return EvictedEntries(documents: evicted.map(\.document), count: count, changes: changes.inBulk)
+            changes = changes.inBulk
+            changes.presort(options)
+            return EvictedEntries(documents: evicted.map(\.document), count: count, changes: changes)
         } holds: {
             $0.documents.elementsEqual(evicted) { isSame($0, $1.document) }
         }

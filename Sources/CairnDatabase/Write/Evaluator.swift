@@ -196,7 +196,7 @@ final class Evaluator {
             return
         }
         bytesWritten &+= bulk.batch.byteCount
-        proposals.batch.append(sharing: bulk.batch)
+        proposals.batch.append(sharing: bulk.batch, sorted: bulk.sorted)
         tip.add(bulk.table, position: openPosition)
     }
 

@@ -150,6 +150,18 @@ struct OrderedTree: ~Copyable {
         return unsafe TreeEntry(address)
     }
 
+    /// Gives all entries another version. They must have had one and the same, and nobody may be reading.
+    mutating func stamp(_ version: UInt64) {
+        var nodes = root.map { [$0] } ?? []
+        while let node = nodes.popLast() {
+            // Separators too: one may be an entry that was replaced in its leaf.
+            for slot in 0..<node.count {
+                unsafe node.entry(at: slot).address.storeBytes(of: version, toByteOffset: 8, as: UInt64.self)
+            }
+            if node.level > 0 { nodes += (0...node.count).reversed().map { node.child(at: $0) } }
+        }
+    }
+
     private struct Split {
         var separator: TreeEntry
         var right: TreeNode

@@ -19,9 +19,16 @@ package struct SortedBatch: Sendable {
 
     /// Of a batch that is not joined yet, whose long values it shares; nil if that has range deletions.
     package init?(_ batch: PiecedBatch, at version: Version) {
-        for case .operations(let part) in batch.parts where part.rangeDeletions > 0 { return nil }
+        guard batch.rangeDeletions == 0 else { return nil }
         (self.version, count) = (version, batch.count)
-        memtable = TreeMemtable(mostlyAscending: batch.parts, version: version.rawValue)
+        var parts = batch.parts
+        if let (place, writes) = batch.presorted, let tree = writes.take(at: version.rawValue, behind: parts[..<place])
+        {
+            parts.remove(at: place)
+            memtable = TreeMemtable(mostlyAscending: parts, version: version.rawValue, over: tree)
+        } else {
+            memtable = TreeMemtable(mostlyAscending: parts, version: version.rawValue)
+        }
     }
 
     /// Takes in the puts and deletions that were added to its batch.

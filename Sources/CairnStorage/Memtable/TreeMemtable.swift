@@ -28,8 +28,9 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
     }
 
     /// With the operations of a batch that has no range deletions. Nobody else knows it yet, so no lock is taken.
-    init(mostlyAscending parts: [PiecedBatch.Part], version: UInt64) {
-        tree = OrderedTree()
+    init(mostlyAscending parts: [PiecedBatch.Part], version: UInt64, over first: consuming OrderedTree = OrderedTree())
+    {
+        tree = first
         for part in parts {
             switch part {
             case .operations(let batch): tree.insert(mostlyAscending: batch, version: version)
