@@ -121,13 +121,13 @@ import Testing
         #expect(later.isEmpty)
     }
 
-    @Test func thoseThatRestedLongestMakeRoom() {
+    @Test(arguments: [1, 1_500]) func thoseThatRestedLongestMakeRoom(inOneMillisecond: Int) {
         var sessions = RecentSessions()
         for number in 0...RecentSessions.countMax {
             let id = (0..<16).map { UInt8(truncatingIfNeeded: number >> (8 * ($0 % 4))) }
-            sessions.note(["lsid": ["id": .binary(Binary(id, subtype: .uuid))]], now: Int64(number))
+            sessions.note(["lsid": ["id": .binary(Binary(id, subtype: .uuid))]], now: Int64(number / inOneMillisecond))
         }
-        #expect(sessions.count <= RecentSessions.countMax)
+        #expect(sessions.count == RecentSessions.countMax * 9 / 10 + 1)
         let listed = sessions.documents(now: 0)
         #expect(!listed.contains { $0["lastUse"] == .date(milliseconds: 0) })
     }

@@ -6,8 +6,9 @@ import CairnProtocol
 /// wait for each. So a loaded loop begins none until the request has its answer. That leaves the loop idle, which is
 /// why it holds for few requests only, for a moment, and for no more than half of the time.
 struct Precedence {
-    /// For so long after its beginning a request is waited for.
-    static let patienceNanoseconds: UInt64 = 3_000_000
+    /// For so long after its beginning a request is waited for. That is several commits: one that has met a share on
+    /// another loop is late already, and without precedence it would meet one in each of its remaining turns.
+    static let patienceNanoseconds: UInt64 = 12_000_000
     /// More short requests at once are a load themselves.
     static let requestsOfCollectionMax = 2
     static let requestsMax = 4

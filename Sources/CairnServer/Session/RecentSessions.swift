@@ -43,7 +43,7 @@ struct RecentSessions {
 
     /// Notes that a session was used somewhere on the node, of which all loops hear.
     mutating func refresh(_ id: Binary, by user: Name? = nil, now: Int64) {
-        if lastUses[id] == nil, lastUses.count >= Self.countMax { makeRoom(now: now) }
+        if lastUses[id] == nil, lastUses.count >= Self.countMax { makeRoom() }
         let user = lastUses[id]?.user ?? user
         // A copy: the command's bytes must not stay for the sake of sixteen.
         lastUses[Binary(Array(id.data), subtype: id.subtype)] = Use(at: now, toldAt: now, user: user)
@@ -59,12 +59,17 @@ struct RecentSessions {
     }
 
     /// Forgets a tenth at once, so that the search for the oldest is rare.
-    private mutating func makeRoom(now: Int64) {
-        expire(now: now)
-        guard lastUses.count >= Self.countMax else { return }
-        for (id, _) in lastUses.sorted(by: { $0.value.at < $1.value.at }).prefix(Self.countMax / 10) {
-            lastUses[id] = nil
+    private mutating func makeRoom() {
+        // The times alone: to sort or to hash all entries would take tens of milliseconds.
+        let oldest = lastUses.values.map { $0.at }.sorted().prefix(Self.countMax / 10)
+        guard let last = oldest.last else { return }
+        var ties = oldest.count { $0 == last }
+        var forgotten: [Binary] = []
+        for (id, use) in lastUses where use.at < last || (use.at == last && ties > 0) {
+            if use.at == last { ties -= 1 }
+            forgotten.append(id)
         }
+        for id in forgotten { lastUses[id] = nil }
     }
 
     private mutating func expire(now: Int64) {
