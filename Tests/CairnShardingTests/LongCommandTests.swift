@@ -28,6 +28,22 @@ import Testing
         try await cluster.ok(command)
     }
 
+    @Test(arguments: [(1_000, 900), (300_000, 6)])
+    func F01_anOrderedInsertionAsksForLongIDsSomeAtATime(length: Int, count: Int) async throws {
+        let cluster = try await cluster()
+        let documents = (0..<count).map { ["_id": .text(String(repeating: "a", count: length) + "\($0)")] as Document }
+        _ = try await cluster.insert("c", [documents[count - 3]])
+        var longest = 0
+        cluster.delays = { request, _ in
+            if request.operation == .find { longest = max(longest, request.body.byteCount) }
+            return nil
+        }
+        let reply = try await cluster.insert("c", documents)
+        #expect(longest < 100_000)
+        #expect(reply["n"]?.int64Exactly == Int64(count - 3) && reply["writeErrors"]?.asArray?.count == 1)
+        #expect(try await cluster.ok(["count": "c"])["n"]?.int64Exactly == Int64(900 + count - 2))
+    }
+
     /// Sent in parts, each of which takes its time.
     @Test(arguments: [(4_000, 200), (400, 2_500)] as [(Int32, UInt64)])
     func aBatchHasMoreTimeTheMoreStatementsItHas(count: Int32, milliseconds: UInt64) async throws {

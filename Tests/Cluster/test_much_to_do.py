@@ -381,6 +381,37 @@ def test_F02_the_largest_documents_with_their_images_for_a_stream(beside, db):
         assert [next(stream)["operationType"] for _ in range(4)] == ["insert", "replace", "update", "delete"]
 
 
+@pytest.mark.largest_documents
+def test_F02_documents_that_are_all_id(beside, db):
+    db.command("create", "large", placement="spread")
+    numbers = list(range(size(200_000, 1_100_000)))
+    ids = [{"values": numbers}, "a" * size(2 * MIB, 15_000_000)]
+    with beside.bystander("_ids of megabytes"):
+        db.large.insert_many([{"_id": {"n": n, "values": numbers[:50_000]}} for n in range(size(6, 40))], ordered=False)
+        for long in ids:
+            db.large.insert_one({"_id": long})
+            assert db.large.update_one({"_id": long}, {"$set": {"v": 1}}).modified_count == 1
+            assert db.large.find_one({"_id": long}, {"_id": 0}) == {"v": 1}
+            assert db.large.delete_one({"_id": long}).deleted_count == 1
+    assert db.large.count_documents({}) == size(6, 40)
+
+
+@pytest.mark.largest_documents
+def test_F02_documents_of_very_many_fields_and_elements(beside, db):
+    count = size(200_000, 1_000_000)
+    wide = {f"f{n}": 1 for n in range(count)}
+    db.command("create", "wide", placement="spread")
+    db.lists.insert_one({"values": list(range(count))})
+    with beside.bystander(f"documents of {count} fields and elements"):
+        db.command("insert", "wide", documents=[wide])
+        db.wide.aggregate([{"$merge": "merged"}])
+        sliced = db.lists.find_one_and_update({}, {"$inc": {"v": 1}}, {"values": {"$slice": count - 1}})
+        with pytest.raises(OperationFailure, match="too many compound keys"):
+            db.command("find", "wide", hint=wide)
+    assert len(sliced["values"]) == count - 1
+    assert db.merged.count_documents({f"f{count - 1}": 1}) == 1
+
+
 def test_F04_a_document_with_a_long_indexed_array(beside, db):
     count = size(100_000, 400_000)
     db.lists.create_index("values")

@@ -85,10 +85,12 @@ enum KeySpace {
         return slot
     }
 
-    /// Whether a filter that names this value for `_id` means the one document that has it.
+    /// Whether a filter that names this value for `_id` means the one document that has it, and its key is soon made.
     static func isPlainID(_ id: Value) -> Bool {
         switch id {
-        case .objectID, .string, .int32, .int64, .double, .date, .bool, .binary: true
+        case .objectID, .int32, .int64, .double, .date, .bool: true
+        case .string(let text): text.utf8.count <= StoredValue.bytesMax
+        case .binary(let binary): binary.data.count <= StoredValue.bytesMax
         default: false
         }
     }

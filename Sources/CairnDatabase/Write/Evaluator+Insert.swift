@@ -13,8 +13,9 @@ extension Evaluator {
         if request.documents.count > 1 {
             let ahead = statementsAhead(changing: 1 + collection.indexes.count)
             // All or none of a request meets this group's slots, so that a stale sender repeats the whole of it.
+            // Behind long `_id`s only the epoch sees to that.
             let checked = first == 0 && !collection.owned.isAll ? request.documents.count : ahead
-            keys = try request.documents[first...].prefix(checked).map(collection.recordKeyForInsertion)
+            keys = try firstKeys(of: request.documents[first...].prefix(checked), in: collection)
             isAbsent = try lookAhead(keys.prefix(ahead))
         }
         for (index, document) in zip(first..., request.documents[first...]) {
@@ -27,7 +28,7 @@ extension Evaluator {
                 let place = index - first
                 let key =
                     try (place < keys.count ? keys[place] : nil)
-                    ?? collection.recordKeyForInsertion(of: document)
+                    ?? recordKey(of: document, at: index, in: collection)
                 guard let key else { throw Self.badID(document) }
                 try requireRoom(for: document)
                 try insert(
@@ -38,6 +39,32 @@ extension Evaluator {
             }
         }
         return end(&run, counts: false)
+    }
+
+    /// Bytes of `_id`s whose keys are made in a few milliseconds, whatever their types.
+    private static let idBytesAtOnce = 256 << 10
+    /// The `_id` of a shorter document is not counted, which spares the usual ones a look.
+    private static let countedDocumentBytes = 1 << 10
+
+    /// The keys of so many of the documents as are soon made; the others get theirs when their turn comes.
+    private func firstKeys(of documents: ArraySlice<Document>, in collection: CollectionState) throws -> [[UInt8]?] {
+        var bytes = 0
+        let first = documents.prefix { document in
+            if document.byteCount >= Self.countedDocumentBytes { bytes += document.first?.bytes.count ?? 0 }
+            return bytes <= Self.idBytesAtOnce
+        }
+        return try first.map(collection.recordKeyForInsertion)
+    }
+
+    private func recordKey(of document: Document, at index: Int, in collection: CollectionState) throws -> [UInt8]? {
+        guard document.byteCount > Self.idBytesAtOnce, document.first?.bytes.count ?? 0 > Self.idBytesAtOnce else {
+            return try collection.recordKeyForInsertion(of: document)
+        }
+        let key: [UInt8] = try work(.key, on: document, of: index, isLong: true) {
+            guard let key = try collection.recordKeyForInsertion(of: document) else { throw Self.badID(document) }
+            return key
+        }
+        return key
     }
 
     /// In mode `cacheOnly`, asks the engine for the next keys of a request before the first is written.

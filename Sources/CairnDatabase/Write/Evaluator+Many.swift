@@ -145,9 +145,12 @@ extension Evaluator {
         guard statement.byteCount > options.argumentBytesAtOnce, isBounded, run.canPause || !hasWritten else { return }
         var filterBytes = (statement["q"] ?? statement["query"])?.asDocument?.byteCount ?? 0
         filterBytes += statement["arrayFilters"]?.asArray?.document.byteCount ?? 0
-        guard filterBytes > options.argumentBytesAtOnce || isLong(change: name.flatMap { statement[$0] }) else {
-            return
-        }
+        // Among the constants may be the document that `$merge` inserts.
+        let constantBytes = statement["c"]?.asDocument?.byteCount ?? 0
+        guard
+            filterBytes > options.argumentBytesAtOnce || constantBytes >= options.bytesCopiedAtOnce
+                || isLong(change: name.flatMap { statement[$0] })
+        else { return }
         throw Unprepared(statement: index, after: run.earlierResult(index)?.after)
     }
 

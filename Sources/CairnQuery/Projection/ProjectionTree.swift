@@ -168,7 +168,8 @@ struct ProjectionTree: Sendable {
                     builder.append(element: element)
                     continue
                 }
-                try WorkMeter.pass(array.document.byteCount >> 5)
+                let keptMax = min(Int(clamping: (limit ?? skip).magnitude), array.document.byteCount / 4)
+                try WorkMeter.pass(array.document.byteCount >> 5 + 4 * keptMax)
                 builder.append(element.name, .array(Self.slice(array, skip: skip, limit: limit)))
             case .elementMatch(let predicate):
                 guard case .array(let array) = element.value else { continue }

@@ -15,10 +15,10 @@ enum Targeting {
         return parsed(filter, collation)?.idEquality
     }
 
-    /// The `_id`, when the filter asks for it alone, and it means itself.
+    /// The `_id`, when the filter asks for it alone, it means itself, and its owner is soon found.
     static func plainID(in filter: Document, of descriptor: CollectionDescriptor) -> Value? {
         guard let condition = filter.first, condition.isNamed("_id"),
-            condition.bytes.count + 5 == filter.byteCount
+            condition.bytes.count + 5 == filter.byteCount, filter.byteCount <= InsertedDocument.bytesAtOnce
         else { return nil }
         let value = condition.value
         // Under a collation a string means all that are equal to it.

@@ -61,15 +61,15 @@ extension Router {
     }
 
     private func beginInsert(_ command: ClientCommand, _ completion: @escaping (SingleOutcome) -> Void) -> Bool {
-        // A large one in the body is given more time on the long way.
+        // A large one is given more time, and another thread, on the long way.
         let isInBody = command.sequences.isEmpty && command.body.byteCount < GroupRequest.largeDocumentBytes
         let inSequence = command.onlyStatement(in: "documents")
         guard isInBody || inSequence != nil, let arguments = SingleArguments(command),
             isInBody || arguments.statement == nil, let given = inSequence ?? arguments.statement,
             let (_, descriptor) = collection(arguments.collection, ofSimple: command),
-            given.byteCount <= Router.documentBytesMax, command.unreadable.isEmpty,
+            given.byteCount <= InsertedDocument.bytesAtOnce, command.unreadable.isEmpty,
             !isInBody || given.contains("_id"),
-            let (document, id, _) = try? withID(given.checkedForInsertion(at: insertionTime(of: 0)))
+            let (document, id, _) = try? given.checkedForInsertion(at: insertionTime(of: 0)).withID(makeObjectID())
         else { return false }
         // The same `_id` under the same number, should it have to be sent again: an earlier try may have been carried
         // out.

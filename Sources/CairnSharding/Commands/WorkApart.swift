@@ -151,15 +151,12 @@ extension Router {
     ) async throws(QueryError) -> ChunkReference? {
         if let sole = descriptor.soleOwner { return sole }
         let collation = try descriptor.collation(asGiven: given)
-        let id: Value?
-        if filter.byteCount <= options.argumentBytesAtOnce {
-            id = try Targeting.id(in: filter, collation)
-        } else {
-            id = try await apart(parsing: filter.byteCount, context) { () throws(QueryError) in
-                try Targeting.id(in: filter, collation)
-            }
+        guard filter.byteCount > options.argumentBytesAtOnce else {
+            return try Targeting.id(in: filter, collation).map { Targeting.owner(of: $0, in: descriptor) }
         }
-        return id.map { Targeting.owner(of: $0, in: descriptor) }
+        return try await apart(parsing: filter.byteCount, context) { () throws(QueryError) in
+            try Targeting.id(in: filter, collation).map { Targeting.owner(of: $0, in: descriptor) }
+        }
     }
 }
 

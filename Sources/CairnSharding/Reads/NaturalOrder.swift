@@ -46,8 +46,8 @@ extension FindArguments {
             pattern = Router.specification(of: index)["key"]?.asDocument ?? Document()
         default: return nil
         }
-        // By the fields of the index, as long as they are sent.
-        let isPlain = pattern.allSatisfy { $0.value.numericDouble != nil && !$0.name.string.contains("$") }
+        // By the fields of the index, as long as they are sent. A sort by more than 32 is refused.
+        let isPlain = pattern.prefix(33).allSatisfy { $0.value.numericDouble != nil && !$0.name.string.contains("$") }
         return projection == nil && isPlain && !pattern.isEmpty ? pattern : nil
     }
 }

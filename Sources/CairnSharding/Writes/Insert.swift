@@ -49,16 +49,16 @@ extension Router {
         batch.reserve(documents.count)
         for index in documents.indices {
             if index & 127 == 127 || documents[index].byteCount > 8 << 10 { try await makeWay(since: &turnBegan) }
-            do throws(QueryError) {
-                documents[index] = try documents[index].checkedForInsertion(
-                    at: options.keepsEmptyTimestamps ? nil : insertionTime(of: index))
-            } catch {
-                batch.refusals[index] = error
+            let (given, stampsTime) = (documents[index], !options.keepsEmptyTimestamps)
+            let inserted: InsertedDocument
+            if given.byteCount <= InsertedDocument.bytesAtOnce {
+                inserted = InsertedDocument(given, at: stampsTime ? insertionTime(of: index) : nil, id: makeObjectID())
+            } else {
+                let (time, id) = (stampsTime ? insertionTime(of: index) : nil, makeObjectID())
+                inserted = try await apart(isBounded: true, .endless) { InsertedDocument(given, at: time, id: id) }
             }
-            let (document, id, isOurs) = try withID(documents[index])
-            documents[index] = document
-            batch.append(id: id)
-            batch.idsAreOurs = batch.idsAreOurs && isOurs
+            documents[index] = inserted.document
+            batch.append(inserted)
         }
         batch.documents = documents
         return batch
@@ -69,27 +69,6 @@ extension Router {
         Timestamp(
             seconds: UInt32(truncatingIfNeeded: clock.wallMilliseconds / 1000),
             increment: UInt32(truncatingIfNeeded: index + 1))
-    }
-
-    /// The document with `_id` as its first field, which is where the groups expect it.
-    func withID(_ document: Document) throws(QueryError) -> (Document, id: Value, isOurs: Bool) {
-        var isFirst = true
-        for element in document {
-            if element.name == "_id" {
-                if isFirst { return (document, element.value, false) }
-                var builder = DocumentBuilder()
-                builder.append(element: element)
-                for other in document where other.name != "_id" { builder.append(element: other) }
-                return (builder.finish(), element.value, false)
-            }
-            isFirst = false
-        }
-        let id = Value.objectID(makeObjectID())
-        var builder = DocumentBuilder()
-        builder.reserve(document.byteCount + 20)
-        builder.append("_id", id)
-        builder.append(elementsOf: document)
-        return (builder.finish(), id, true)
     }
 }
 
@@ -112,17 +91,20 @@ struct InsertBatch {
 
     func part(of index: Int) -> Int32 { parts.part(of: statementIDs[index]) }
 
+    func idBytes(of index: Int) -> Int { documents[index].first?.bytes.count ?? 0 }
+
     mutating func reserve(_ count: Int) {
         ids.reserveCapacity(count)
         hashes.reserveCapacity(count)
         slots.reserveCapacity(count)
     }
 
-    mutating func append(id: Value) {
-        let key = StoredValue.encode(id)
-        ids.append(id)
-        hashes.append(XXH64.hash(key))
-        slots.append(HashSlot.slot(ofEncodedKey: key[...]))
+    mutating func append(_ inserted: InsertedDocument) {
+        if let refusal = inserted.refusal { refusals[ids.count] = refusal }
+        ids.append(inserted.id)
+        hashes.append(inserted.hash)
+        slots.append(inserted.slot)
+        idsAreOurs = idsAreOurs && inserted.isIDOurs
     }
 }
 
@@ -206,8 +188,7 @@ final class InsertWriter {
             }
         }
         var start = 0
-        for suspect in suspects.sorted() {
-            guard let position = pending[start...].firstIndex(of: suspect) else { continue }
+        for (position, suspect) in pending.enumerated() where suspects.contains(suspect) {
             try await send(Array(pending[start..<position]), ordered: true)
             if !errors.isEmpty { return }
             try await send([suspect], ordered: true)
@@ -246,7 +227,8 @@ final class InsertWriter {
                 continue
             default: break
             }
-            if byHash[batch.hashes[index]] != nil {
+            // To ask for a long `_id` costs more than to send its document alone.
+            if byHash[batch.hashes[index]] != nil || batch.idBytes(of: index) > Self.askedBytes {
                 suspects.insert(index)
                 continue
             }
@@ -254,21 +236,39 @@ final class InsertWriter {
             asked.append(index)
         }
         try await withOwners { () async throws(QueryError) in
-            let questions = try await shares(of: asked).sorted { $0.key < $1.key }.map { chunk, indexes in
-                let filter: Document = ["_id": ["$in": .array(BSONArray(indexes.map { batch.ids[$0] }))]]
-                var body = FindBody(filter: filter, projection: ["_id": 1])
-                (body.batchSize, body.isSingleBatch) = (indexes.count, true)
-                return Question(.find, to: chunk, of: descriptor, body: body.document)
-            }
-            for reply in try await router.caller.ask(questions, context).replies() {
-                for (count, document) in reply.documents.enumerated() {
-                    if count & 1023 == 1023 { try? await router.makeWay(since: &turnBegan) }
-                    guard let id = document["_id"] else { continue }
-                    if let index = byHash[XXH64.hash(StoredValue.encode(id))] { suspects.insert(index) }
-                }
-            }
+            asked = try await router.sendInParts(
+                shares(of: asked), context, nextPart: nextIDs, question: search,
+                note: { (reply, _) async throws(QueryError) in
+                    if !reply.documents.isEmpty { try await router.makeWay(since: &turnBegan) }
+                    for id in reply.documents.compactMap({ $0["_id"] }) {
+                        if let index = byHash[XXH64.hash(StoredValue.encode(id))] { suspects.insert(index) }
+                    }
+                    return true
+                })
+            if !asked.isEmpty { throw .stale }
         }
         return suspects
+    }
+
+    /// Bytes of `_id`s with which a question is full. They are copied on the loop, and all have to fit into an answer.
+    private static let askedBytes = 64 << 10
+
+    private func nextIDs(of queue: inout ArraySlice<Int>) -> ArraySlice<Int> {
+        var bytes = 0
+        let part = queue.prefix(router.options.requestDocumentsMax).prefix { index in
+            defer { bytes += batch.idBytes(of: index) }
+            return bytes < Self.askedBytes
+        }
+        queue = queue[part.endIndex...]
+        return part
+    }
+
+    /// Asks which of the documents' `_id`s exist.
+    private func search(_ chunk: ChunkReference, for indexes: ArraySlice<Int>) -> Question {
+        let filter: Document = ["_id": ["$in": .array(BSONArray(indexes.map { batch.ids[$0] }))]]
+        var body = FindBody(filter: filter, projection: ["_id": 1])
+        (body.batchSize, body.isSingleBatch) = (indexes.count, true)
+        return Question(.find, to: chunk, of: descriptor, body: body.document)
     }
 
     /// The documents that each chunk owns, in their order.
