@@ -44,12 +44,13 @@ import Testing
 
     @Test func C11_oneThatWritesAfterItWasFoundOldKeepsItsResult() throws {
         group.advance(60_000)
+        let request = expiry()
         var prepared = PreparedWrite()
         let view = ReadView(engine: group.database.engine, version: nil)
-        prepared.oldSessions = try SessionExpiry(ExpireSessionsBody(expiry().body), in: view)
+        prepared.oldSessions = try SessionExpiry(ExpireSessionsBody(request.body), in: view)
         #expect(prepared.oldSessions?.due.count == 4)
         for session in UInt64(1)...10 { try group.run(increment(session, 6)) }
-        #expect(!group.database.evaluate(expiry(), group.context, mode: .any, prepared: prepared).wrote)
+        #expect(!group.database.evaluate(request, group.context, mode: .any, prepared: prepared).wrote)
         for session in UInt64(1)...10 { try group.run(increment(session, 6)) }
         #expect(try group.find([:]).first?["n"] == 20)
     }

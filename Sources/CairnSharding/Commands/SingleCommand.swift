@@ -61,7 +61,7 @@ extension Router {
     }
 
     private func beginInsert(_ command: ClientCommand, _ completion: @escaping (SingleOutcome) -> Void) -> Bool {
-        // A large one is given more time, and another thread, on the long way.
+        // The long way has another thread for a large one, and more time if that is in the body.
         let isInBody = command.sequences.isEmpty && command.body.byteCount < GroupRequest.largeDocumentBytes
         let inSequence = command.onlyStatement(in: "documents")
         guard isInBody || inSequence != nil, let arguments = SingleArguments(command),

@@ -16,14 +16,16 @@ import CairnQuery
 /// reported for that document as it should be, but documents behind it that went to other groups are stored, and `n`
 /// counts them.
 extension Router {
-    func insert(_ command: ClientCommand) async throws(QueryError) -> Document {
+    func insert(_ command: ClientCommand, isOfClient: Bool = false) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
         let documents = try Router.statements(of: command, field: "documents")
         // What is much takes as long as it takes, unless the client says otherwise.
         let isLarge =
             documents.count > Int(GroupRequest.statementsOfPart)
             || documents.reduce(0) { $0 + $1.byteCount } > GroupRequest.largeDocumentBytes
-        let context = isLarge ? command.context.unhurried : command.context
+        // A client's single document for a known collection has time by its bytes, as on the short way.
+        let isSingle = isOfClient && documents.count == 1 && !command.sequences.isEmpty && shardMap[namespace] != nil
+        let context = isLarge && !isSingle ? command.context.unhurried : command.context
         let ordered = command.body.flag("ordered") ?? true
         let options = WriteOptions(command.body)
         var batch = try await insertBatch(

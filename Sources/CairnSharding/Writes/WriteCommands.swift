@@ -13,7 +13,7 @@ extension RoutedCommand {
                 help: "inserts documents", effect: .writes, access: .inserting,
                 traits: [.stable, .transactional], statementsField: "documents", kind: .insert, tally: .inserted),
             shortWay: .insert
-        ) { (router, command) throws(QueryError) in try await router.insert(command) },
+        ) { (router, command) throws(QueryError) in try await router.insert(command, isOfClient: true) },
         RoutedCommand(
             CommandSpecification(
                 [
