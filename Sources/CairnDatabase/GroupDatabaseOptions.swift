@@ -96,7 +96,7 @@ public struct GroupDatabaseOptions: Sendable {
     public var indexEntryBytesMax = 1 << 20
     /// Session records that the leader keeps decoded.
     public var cachedSessionsMax = 10_000
-    /// Bytes of them at which it lets go of them.
+    /// Bytes of those records at which the cache is full, however few they are.
     var cachedSessionBytes = 16 << 20
     /// Distinguishes this process' cursors from those of any other, so that a cursor is never taken for another node's:
     /// give a random number.

@@ -24,6 +24,7 @@ struct BulkEntries: @unchecked Sendable {
     let table = TipTable()
     /// Of keys and values.
     let byteCount: Int
+    /// The batch as a tree, if it is to begin a memtable.
     var sorted: PresortedWrites?
 
     var count: Int { batch.count }

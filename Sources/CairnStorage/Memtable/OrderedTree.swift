@@ -156,6 +156,7 @@ struct OrderedTree: ~Copyable {
         while let node = nodes.popLast() {
             // Separators too: one may be an entry that was replaced in its leaf.
             for slot in 0..<node.count {
+                // Safety: the entry lies in this tree's arena, and has its version where `makeEntry` put it.
                 unsafe node.entry(at: slot).address.storeBytes(of: version, toByteOffset: 8, as: UInt64.self)
             }
             if node.level > 0 { nodes += (0...node.count).reversed().map { node.child(at: $0) } }

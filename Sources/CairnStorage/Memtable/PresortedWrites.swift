@@ -5,7 +5,8 @@ import Synchronization
 package final class PresortedWrites: Sendable {
     private let tree: Mutex<UnsharedTree>
 
-    /// Safety (`@unchecked Sendable`): nothing else points into the tree's arena.
+    /// Safety (`@unchecked Sendable`): the tree cannot be copied, nothing else points into its arena, and it leaves the
+    /// mutex only by a move. So one thread has it at a time.
     private struct UnsharedTree: ~Copyable, @unchecked Sendable { var tree: OrderedTree? }
 
     package init(_ batch: WriteBatch) {
