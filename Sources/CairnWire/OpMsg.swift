@@ -42,6 +42,9 @@ public struct OpMsg: Sendable {
     public var appendix = Document()
     public var sequences: [Sequence]
 
+    /// No command has more than two. Each name is compared with all others, and with those of the body.
+    static let sequencesMax = 16
+
     public init(flags: Flags = [], body: Document, appendix: Document = Document(), sequences: [Sequence] = []) {
         self.flags = flags
         self.body = body
@@ -85,6 +88,9 @@ public struct OpMsg: Sendable {
                 var section = ByteReader(try reader.bytes(size - 4))
                 let name = try section.cString()
                 guard !name.isEmpty else { throw .malformedSections("a sequence without a name") }
+                guard sequences.count < Self.sequencesMax else {
+                    throw .malformedSections("more than \(Self.sequencesMax) sequences")
+                }
                 guard !sequences.contains(where: { $0.name == name }) else {
                     throw .malformedSections("two sequences named '\(name)'")
                 }

@@ -115,6 +115,15 @@ import Testing
         }
     }
 
+    @Test func E05_aMessageHasSixteenSequencesAtMost() throws {
+        func parse(_ count: Int) throws -> OpMsg {
+            let sequences = (0..<count).flatMap { section("s\($0)", []) }
+            return try OpMsg(parsing: message(sections: [0] + Array(body.bytes) + sequences)[...])
+        }
+        #expect(try parse(16).sequences.count == 16)
+        #expect(throws: WireError.malformedSections("more than 16 sequences")) { try parse(17) }
+    }
+
     @Test func E05_unknownRequiredFlagsAreRefusedAndOptionalOnesPassed() throws {
         let body = [0] + Array(self.body.bytes)
         #expect(throws: WireError.unknownFlags(1 << 2)) {
