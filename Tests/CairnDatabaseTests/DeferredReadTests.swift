@@ -113,6 +113,18 @@ import Testing
         #expect(try conclude(try deferred(group.request(.count, ["query": [:]]))).body["n"] == .int64(Int64(count)))
     }
 
+    @Test func F11_aSortOfFewLongDocumentsIsDeferredEvenWhenTheyAreInMemory() throws {
+        let long = Value(String(repeating: "x", count: 100_000))
+        for id in 1_000..<1_040 { try group.insert(["_id": Value(id), "a": Value(id), "long": long]) }
+        func sort(from first: Int) -> GroupRequest {
+            let filter: Value = ["a": ["$gte": Value(first)]]
+            return group.request(.find, ["filter": filter, "sort": ["b": 1], "batchSize": 1, "singleBatch": true])
+        }
+        _ = try group.find([:], ["hint": ["a": 1]])
+        #expect(try reply(evaluate(sort(from: 1_037))).documents.count == 1)
+        #expect(try conclude(try deferred(sort(from: 1_000))).documents.count == 1)
+    }
+
     @Test func aCursorThatBeganInMemoryGoesOnAmongTheReaders() throws {
         _ = try group.find(["_id": ["$lt": 50]])
         let first = try reply(evaluate(group.request(.find, ["filter": [:], "batchSize": 20])))

@@ -72,6 +72,7 @@ public struct DocumentSorter {
         let key = try order.totalKey(of: document)
         sequence += 1
         if let worst, !key.lexicographicallyPrecedes(worst) { return }
+        if document.byteCount > 1 << 10 { try WorkMeter.pass(document.byteCount >> 6) }
         // A copy, because a slice would keep the whole block alive that it was read from.
         entries.append(Entry(document.compacted(), key: key, sequence: sequence))
         bytes += document.byteCount + key.count + 96
