@@ -142,7 +142,9 @@ public final class GroupDatabase {
             }
             appliedTerm = term
             totalsTrust = trust
-            if decoded.touchesCatalog { try catalog.apply(noted, at: decoded.version) }
+            if decoded.touchesCatalog {
+                try catalog.apply(noted, at: decoded.version, descriptors: unpacked?.descriptors ?? [])
+            }
         } catch {
             note(error)
             throw DatabaseError(wrapping: error)

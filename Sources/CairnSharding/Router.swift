@@ -40,9 +40,7 @@ public final class Router {
     var readMemory = ReadMemory()
     /// How far the index builds have come that commands of this router wait for.
     public internal(set) var indexBuilds = IndexBuildTable()
-    /// Of the collections that changed lately, the epoch that all their groups have been told; see
-    /// ``resumeCatalogWork()``.
-    var installed: [CollectionID: UInt64] = [:]
+    var upkeep = CatalogUpkeep()
     /// Collections that were being copied when this router looked; see ``isAbandoned(_:)``.
     var standing: [CollectionID: StandingCopy] = [:]
     private var objectIDs: ObjectIDGenerator
@@ -117,7 +115,14 @@ public final class Router {
     }
 
     /// The cursors that wait for their clients, in the shape of `$currentOp` with `idleCursors`.
-    public func idleCursors(host: String) -> [Document] { cursors.idleDocuments(host: host) }
+    public func idleCursors(host: String) -> [Document] {
+        cursors.ids.sorted().compactMap { cursors.idleDocument(of: $0, host: host) }
+    }
+
+    /// The same for a loop on which others wait.
+    package func idleCursorsInTurns(host: String) async -> [Document] {
+        await clock.compactMapInTurns(cursors.ids.sorted()) { cursors.idleDocument(of: $0, host: host) }
+    }
 
     /// Whether ``run(_:)`` knows the command, so that the server's own table need not.
     public static func handles(_ commandName: String) -> Bool { RoutedCommand.named(commandName) != nil }

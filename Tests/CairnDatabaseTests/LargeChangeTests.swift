@@ -66,6 +66,28 @@ import Testing
         }
     }
 
+    @Test func F04_otherThreadsDecodeTheDescriptorsOfALargeEntry() throws {
+        let follower = try TestGroup(options: group.options)
+        try group.applyAll(to: follower.database)
+        var descriptor = try #require(group.database.descriptor(of: TestGroup.collection))
+        for count in [100, 0, 200] {
+            descriptor.epoch += 1
+            descriptor.options = ["validator": ["tags": ["$nin": tags(0..<count)]]]
+            _ = try evaluate(GroupRequest(installing: descriptor))
+        }
+        group.propose()
+        let payload = try #require(group.log.last).payload[...]
+        for database in [group.database, follower.database] {
+            let unpacked = database.unpacking(of: payload, term: 1)?()
+            #expect(unpacked?.descriptors.count == 3)
+            try database.apply(index: UInt64(group.log.count), term: 1, payload: payload, unpacked: unpacked)
+            #expect(database.descriptor(of: TestGroup.collection) == descriptor)
+            database.checkInvariants()
+        }
+        try follower.reopen()
+        #expect(follower.database.descriptor(of: TestGroup.collection) == descriptor)
+    }
+
     @Test func whatWouldComeOutDifferentlyEachTimeIsWorkedOutOnce() throws {
         for range in [0..<20, 20..<40] {
             let change: Document = ["$set": ["tags": tags(range)], "$currentDate": ["at": true]]

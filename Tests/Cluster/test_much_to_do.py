@@ -29,7 +29,8 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from bson import Binary, Int64, decode
+from bson import Binary, Int64, decode, encode
+from bson.raw_bson import RawBSONDocument
 from bystander import Bystander
 from conftest import AS_INSTALLED, STRICT, Cluster, raw_command
 from pymongo import DeleteOne, IndexModel, InsertOne, MongoClient, UpdateOne
@@ -611,6 +612,38 @@ def test_F05_many_names(beside, db):
             beside.client.drop_database(f"much{number}")
         beside.client.drop_database("much")
     assert db.list_collection_names() == []
+
+
+def test_F05_many_collections_with_schemas(beside, db):
+    """Together they are more than a sort may hold in memory."""
+    count, fields = size(60, 4_000), size(400, 200)
+    described = {"bsonType": "string", "description": "x" * size(5_000, 50)}
+    schema = RawBSONDocument(encode({"$jsonSchema": {"properties": {f"f{n}": described for n in range(fields)}}}))
+    with beside.bystander(f"{count} collections with schemas of {len(schema.raw) // 1_000} KB"):
+        for number in range(count):
+            db.command("create", f"collection{number}", validator=schema)
+        assert len(db.list_collection_names()) == count
+        assert "much" in beside.client.list_database_names()
+        assert sum(len(each["options"]["validator"]["$jsonSchema"]["properties"])
+                   for each in db.list_collections()) == count * fields
+        beside.client.drop_database("much")
+    assert db.list_collection_names() == []
+
+
+@pytest.mark.largest_documents
+def test_F04_a_validator_that_fills_a_document(beside, db):
+    count = size(750_000, 1_200_000)
+    first, second = (RawBSONDocument(encode({"n": {"$nin": list(range(n, n + count))}})) for n in (0, 1))
+    with beside.bystander(f"a validator of {len(first.raw) // 1_000_000} MB is made, changed, spread and dropped"):
+        db.command("create", "documents", validator=first)
+        at_once(20, lambda n: db.documents.insert_one({"n": -1 - n}))
+        db.command("collMod", "documents", validator=second)
+        beside.client.admin.command("shardCollection", "much.documents", key={"_id": "hashed"})
+        db.documents.insert_one({"n": 0})
+        with pytest.raises(OperationFailure, match="failed validation"):
+            db.documents.insert_one({"n": count})
+        assert db.documents.count_documents({}) == 21
+        beside.client.drop_database("much")
 
 
 def test_F05_many_indexes(beside, db):

@@ -67,10 +67,49 @@ struct Catalog {
         }
     }
 
+    /// The descriptors that a batch stores, in its order. Any thread may work them out ahead.
+    static func descriptors(in batch: WriteBatch) throws -> [CollectionDescriptor] {
+        var found: [CollectionDescriptor] = []
+        try batch.forEach { operation throws in
+            if case .put(let key, let value) = operation, isDescriptor(key) { found.append(try descriptor(value)) }
+        }
+        return found
+    }
+
+    /// Whether a batch stores a descriptor of at least so many bytes.
+    static func hasDescriptor(in batch: WriteBatch, ofAtLeast byteCount: Int) -> Bool {
+        var isFound = false
+        // swift-format-ignore: ReplaceForEachWithForLoop
+        batch.forEach { operation in
+            if case .put(let key, let value) = operation, value.count >= byteCount, isDescriptor(key) { isFound = true }
+        }
+        return isFound
+    }
+
+    private static func isDescriptor(_ key: ArraySlice<UInt8>) -> Bool {
+        if SystemKey.contains(key), case .descriptor = SystemKey(key) { true } else { false }
+    }
+
+    private static func descriptor(_ value: ArraySlice<UInt8>) throws -> CollectionDescriptor {
+        try CollectionDescriptor(Document(validating: value).compacted())
+    }
+
+    /// Takes in a collection's descriptor, which is new or replaces the former one.
+    mutating func adopt(_ descriptor: CollectionDescriptor, at version: Version) throws {
+        let id = descriptor.id
+        collections[id] = try CollectionState(
+            descriptor, group: group, flags: flags[id] ?? [:], previous: collections[id], at: version)
+    }
+
     /// Takes in what a batch did to the system space.
-    mutating func apply(_ batch: WriteBatch, at version: Version) throws {
+    ///
+    /// - Parameter descriptors: none, or what ``descriptors(in:)`` says of the batch.
+    mutating func apply(_ batch: WriteBatch, at version: Version, descriptors: [CollectionDescriptor] = []) throws {
+        var ahead = descriptors[...]
         try batch.forEach { operation throws in
             switch operation {
+            case .put(let key, _) where !ahead.isEmpty && Self.isDescriptor(key):
+                try adopt(ahead.removeFirst(), at: version)
             case .put(let key, let value): try note(key: key, value: value, at: version)
             case .delete(let key): try note(key: key, value: nil, at: version)
             case .deleteRange: break
@@ -89,9 +128,7 @@ struct Catalog {
                 collections[id] = nil
                 return
             }
-            let descriptor = try CollectionDescriptor(Document(validating: value).compacted())
-            collections[id] = try CollectionState(
-                descriptor, group: group, flags: flags[id] ?? [:], previous: collections[id], at: version)
+            try adopt(try Self.descriptor(value), at: version)
         case .dropped(let id):
             if value != nil { dropped.insert(id) }
         case .indexFlags(let id, let index):

@@ -23,8 +23,8 @@ extension Evaluator {
         // What cannot be parsed must not get into the log: every replica would stumble over it.
         let state = try CollectionState(
             new, group: catalog.group, flags: [:], previous: old, at: Version(rawValue: 0))
-        if new.options["validator"] != old?.descriptor.options["validator"],
-            let mistake = state.validation?.filter.knownMistake
+        if let mistake = state.validation?.filter.knownMistake,
+            new.options["validator"] != old?.descriptor.options["validator"]
         {
             throw mistake
         }
@@ -52,7 +52,7 @@ extension Evaluator {
         for index in new.indexes where !known.contains(index.id) {
             try putSystem(.indexFlags(new.id, index.id), [(isEmpty ? IndexFlags.ready : []).rawValue])
         }
-        try putSystem(.descriptor(new.id), new.document.bytes)
+        try putSystem(new)
         // Documents in slots that are another group's now are not this group's any more, though they may still be here.
         if old == nil || old!.owned != state.owned { resetTotals(of: new.id, areKnown: isEmpty) }
         return InstallBody.reply(epoch: new.epoch)

@@ -275,10 +275,21 @@ final class Evaluator {
 
     /// Writes to the system space, and into the tip's catalog. That is no part of a transaction, and stays without it.
     func putSystem(_ key: SystemKey, _ value: ArraySlice<UInt8>?) throws {
+        try catalog.note(key: key.bytes[...], value: value, at: clock.last)
+        write(system: key, value)
+    }
+
+    /// The same for a descriptor, whose bytes need no check, and are shared with the tip's catalog.
+    func putSystem(_ descriptor: CollectionDescriptor) throws {
+        let document = descriptor.document
+        try catalog.adopt(try CollectionDescriptor(document), at: clock.last)
+        write(system: .descriptor(descriptor.id), document.bytes)
+    }
+
+    private func write(system key: SystemKey, _ value: ArraySlice<UInt8>?) {
         let atHand = transaction.take()
         defer { transaction = atHand }
         let bytes = key.bytes
-        try catalog.note(key: bytes[...], value: value, at: Version(rawValue: clock.last.rawValue))
         if let value { put(bytes, value) } else { delete(bytes) }
         proposals.batchTouchesCatalog = true
         switch key {
@@ -562,5 +573,10 @@ final class Evaluator {
 extension GroupRequest {
     /// Two updates of the catalog's entries, by which one collection takes another's name. Between them the name is
     /// free: a reader would find nothing, and a writer would make a new collection.
-    fileprivate var isExchangeOfNames: Bool { collection == .catalog && operation == .update && documents.count == 2 }
+    fileprivate var isExchangeOfNames: Bool {
+        guard collection == .catalog, operation == .update, documents.count == 2 else { return false }
+        // Two entries that are renewed or dropped together give no name, and may be long.
+        let last = documents[1]["u"]?.asDocument
+        return last?["$set"] == nil && last?["state"] != "dropping"
+    }
 }

@@ -19,6 +19,14 @@ package struct InstallBody: OperationBody {
     package static func reply(epoch: UInt64) -> GroupReply { GroupReply(body: ["epoch": Value(bitsOf: epoch)]) }
 }
 
+extension GroupRequest {
+    package init(installing descriptor: CollectionDescriptor, yields: Bool = false) {
+        self.init(
+            .installDescriptor, collection: descriptor.id, epoch: descriptor.epoch,
+            body: InstallBody(descriptor: descriptor, yields: yields).document)
+    }
+}
+
 /// Asks for one step of filling an index.
 package struct BuildIndexBody: OperationBody {
     package let document: Document

@@ -127,8 +127,13 @@ public struct CollectionDescriptor: Hashable, Sendable {
         indexes.first { $0.name == name }
     }
 
+    /// Bytes of the parts that clients can make long: validators, pipelines and the filters of partial indexes.
+    package var definitionBytes: Int {
+        indexes.reduce(options.byteCount) { $0 + ($1.partialFilter?.byteCount ?? 0) + $1.options.byteCount }
+    }
+
     public var document: Document {
-        var builder = DocumentBuilder()
+        var builder = DocumentBuilder(capacity: definitionBytes + 128 * indexes.count + 1_024)
         builder.append("_id", .int64(Int64(id.rawValue)))
         builder.append("uuid", .binary(Binary(uuid, subtype: .uuid)))
         builder.append("db", .string(BSONString(database)))

@@ -64,6 +64,20 @@ extension RouterClock {
         await withCheckedContinuation { continuation in afterOthers { continuation.resume() } }
     }
 
+    /// As `compactMap`, for a task of the loop: others have their turns in between.
+    package func compactMapInTurns<Item, Output>(_ items: [Item], _ transform: (Item) -> Output?) async -> [Output] {
+        var made: [Output] = []
+        var began = nanoseconds
+        for item in items {
+            if nanoseconds &- began > share(at: began) {
+                await waitForOthers()
+                began = nanoseconds
+            }
+            if let output = transform(item) { made.append(output) }
+        }
+        return made
+    }
+
     /// Does `work` for each of `items` in their order: for as many as this turn allows, and for the rest in later ones.
     package func forEachInTurns<Item>(_ items: [Item], _ work: @escaping (Item) -> Void) {
         guard !items.isEmpty else { return }

@@ -68,7 +68,7 @@ enum OperationCommands {
             }
         }
         let matched = try await node.router?.matching(conditions, among: operations) ?? []
-        return ["inprog": .array(BSONArray(matched.map(Value.document))), "ok": .double(1)]
+        return await LargeMessages.apart { ["inprog": .array(BSONArray(matched.map(Value.document))), "ok": 1.0] }
     }
 }
 
@@ -78,12 +78,14 @@ extension NodeLoop {
     /// - Parameters:
     ///   - idleConnections: whether connections that wait for their client's next command are among them.
     ///   - idleCursors: whether cursors follow that wait for their client's next `getMore`.
-    func currentOperations(idleConnections: Bool = false, idleCursors: Bool = false) -> [Document] {
-        let operations =
-            sessions.connections.values.filter { $0.current != nil || idleConnections }.map(describe)
-            + (router?.openTransactions(host: "\(shared.configuration.address.client)") ?? [])
-        guard idleCursors, let router else { return operations }
-        return operations + router.idleCursors(host: "\(shared.configuration.address.client)")
+    func currentOperations(idleConnections: Bool = false, idleCursors: Bool = false) async -> [Document] {
+        let host = "\(shared.configuration.address.client)"
+        var operations = await clock.compactMapInTurns(Array(sessions.connections.values)) {
+            $0.current != nil || idleConnections ? describe($0) : nil
+        }
+        operations += await router?.openTransactions(host: host) ?? []
+        if idleCursors { operations += await router?.idleCursorsInTurns(host: host) ?? [] }
+        return operations
     }
 
     private func describe(_ connection: ClientConnection) -> Document {

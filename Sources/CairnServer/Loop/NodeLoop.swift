@@ -59,8 +59,8 @@ actor NodeLoop: LoopActor {
     var leadsMetaSince: UInt64?
     /// When it last looked after the other nodes.
     var judgedPeersAt: UInt64 = 0
-    /// Whether a look through the catalog is under way; with many collections it takes more than a second.
-    private var resumesCatalogWork = false
+    /// When to look next through the catalog; never while a look is under way.
+    private var resumesCatalogWorkAt: UInt64 = 0
     /// See ``runErrandsOfTransactions()``.
     var groupsOnErrands: Set<GroupID> = []
     /// The reads of the users that callers wait for; the first loop does them for all.
@@ -222,19 +222,24 @@ actor NodeLoop: LoopActor {
         keepReplicas()
         watchLayout()
         replicas.setNeedsFlush()
-        if replicas.groups[.meta]?.role.isLeader == true, !resumesCatalogWork, let router {
-            resumesCatalogWork = true
-            Task.immediate(executorPreference: tasks) {
-                await router.resumeCatalogWork()
-                resumesCatalogWork = false
-            }
-        }
+        resumeCatalogWork()
         spreadOutgrown()
         rebuildOutdatedIndexes()
         if index == 0 {
             storage?.everySecond()
             freedMemory.everySecond(
                 heldByStorage: storage?.heldBytes ?? 0, heldByQueries: shared.queryMemory.heldBytes)
+        }
+    }
+
+    private func resumeCatalogWork() {
+        let began = clock.nanoseconds
+        guard replicas.groups[.meta]?.role.isLeader == true, began >= resumesCatalogWorkAt, let router else { return }
+        resumesCatalogWorkAt = .max
+        Task.immediate(executorPreference: tasks) {
+            await router.resumeCatalogWork()
+            // A large catalog that keeps changing is read for a tenth of the time, and at least every ten seconds.
+            resumesCatalogWorkAt = began + min(10 * (clock.nanoseconds - began), 10_000_000_000)
         }
     }
 

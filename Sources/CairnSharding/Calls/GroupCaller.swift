@@ -13,6 +13,7 @@ final class GroupCaller {
     fileprivate let options: RouterOptions
     fileprivate let random: () -> UInt64
     fileprivate var leaders: LeaderHints
+    fileprivate var installations = Installations()
     private var sessions = SessionPool()
     /// The numbers of tries to come are above this one.
     private var attemptFloor: UInt64 = 0
@@ -184,6 +185,8 @@ private final class Attempt {
     private var askedAt: UInt64 = 0
     /// Descriptors sent on behalf of this question; a group that asks for more than a few is at odds with itself.
     private var installations = 0
+    /// Whether it has waited for another's. Should that have failed, it sends its own, and hears the reason.
+    private var hasWaitedForInstallation = false
     /// Refusals in a row that named another leader: believed without a pause, but not for ever.
     private var redirections = 0
     /// The node asked last.
@@ -358,15 +361,20 @@ private final class Attempt {
 
     private func install(at node: NodeID, _ result: GroupResult) {
         guard let descriptor = question.descriptor, installations < 5 else { return finish(result) }
+        let group = question.group
+        if !hasWaitedForInstallation, caller.installations.wait(for: descriptor, in: group, deadline: deadline, start) {
+            hasWaitedForInstallation = true
+            return
+        }
         installations += 1
-        let request = GroupRequest(
-            .installDescriptor, collection: descriptor.id, epoch: descriptor.epoch,
-            body: InstallBody(descriptor: descriptor).document)
-        Attempt(caller: caller, question: Question(question.group, request), deadline: deadline) { answer, _ in
+        let (request, isFirst) = caller.installations.begin(descriptor, in: group, deadline: deadline)
+        Attempt(caller: caller, question: Question(group, request), deadline: deadline) { [self] answer, _ in
+            let waiting = isFirst ? caller.installations.end(descriptor, in: group) : []
             switch answer {
-            case .success: self.start()
-            case .failure: self.finish(answer)
+            case .success: start()
+            case .failure: finish(answer)
             }
+            caller.clock.forEachInTurns(waiting) { $0() }
         }.start()
     }
 }

@@ -9,10 +9,11 @@ import CairnQuery
 extension Router {
     func askCatalog(
         _ operation: GroupOperation, _ descriptor: CollectionDescriptor, body: Document = Document(),
-        documents: [Document] = [], _ context: CommandContext
+        documents: [Document] = [], at version: Version? = nil, _ context: CommandContext
     ) async throws(QueryError) -> GroupReply {
         var request = GroupRequest(
-            operation, collection: descriptor.id, epoch: descriptor.epoch, body: body, documents: documents)
+            operation, collection: descriptor.id, epoch: descriptor.epoch, readVersion: version, body: body,
+            documents: documents)
         let stamp = operation.isWrite ? caller.takeSession() : nil
         defer { if let stamp { caller.giveBack(stamp) } }
         request.session = stamp
@@ -24,45 +25,14 @@ extension Router {
 
     /// The entry of a name, straight from the meta group's leader.
     func catalogEntry(_ namespace: Namespace, _ context: CommandContext) async throws(QueryError) -> CatalogEntry? {
-        let body = FindBody(filter: ["ns": .text(namespace.description)], first: 1).document
+        try await catalogEntry(matching: ["ns": .text(namespace.description)], context)
+    }
+
+    func catalogEntry(matching filter: Document, _ context: CommandContext) async throws(QueryError) -> CatalogEntry? {
+        let body = FindBody(filter: filter, first: 1).document
         let reply = try await askCatalog(.find, CatalogCollections.collections, body: body, context)
         guard let document = reply.documents.first else { return nil }
         return try CatalogEntry(document)
-    }
-
-    /// All entries, dropped ones included, or those of one database.
-    ///
-    /// - Parameter changedSince: only those in the middle of a change, or changed after that time in milliseconds since
-    ///   1970.
-    func catalogEntries(
-        database: String? = nil, changedSince: Int64? = nil, _ context: CommandContext
-    ) async throws(QueryError) -> [CatalogEntry] {
-        var entries: [CatalogEntry] = []
-        var last: Int64 = 0
-        while true {
-            // By number instead of by cursor: a cursor would die with the leader, and changes between pages do no harm.
-            var filter: Document = ["_id": ["$gt": .int64(last)]]
-            if let database { filter.set("db", .string(BSONString(database))) }
-            if let changedSince {
-                filter.set(
-                    "$or",
-                    [
-                        ["state": ["$ne": .string(BSONString(CatalogEntry.State.ready.rawValue))]],
-                        // One that is as it was made has no former descriptor that a group could go by.
-                        ["epoch": ["$gt": 1], "since": ["$gt": .date(milliseconds: changedSince)]],
-                    ])
-            }
-            var page = FindBody(filter: filter, first: 1000)
-            page.sort = ["_id": 1]
-            let reply = try await askCatalog(.find, CatalogCollections.collections, body: page.document, context)
-            var turnBegan = clock.nanoseconds
-            for document in reply.documents {
-                entries.append(try CatalogEntry(document))
-                if entries.count & 31 == 0 { try await makeWay(since: &turnBegan) }
-            }
-            guard let entry = entries.last, Int64(entry.descriptor.id.rawValue) > last else { return entries }
-            last = Int64(entry.descriptor.id.rawValue)
-        }
     }
 
     /// A number that no collection had before.
@@ -80,8 +50,8 @@ extension Router {
     /// Adds an entry.
     /// - Returns: false when the name is taken.
     func addCatalogEntry(_ entry: CatalogEntry, _ context: CommandContext) async throws(QueryError) -> Bool {
-        let reply = try await askCatalog(
-            .insert, CatalogCollections.collections, documents: [entry.document], context)
+        let document = await copying(entry.descriptor.definitionBytes) { entry.document }
+        let reply = try await askCatalog(.insert, CatalogCollections.collections, documents: [document], context)
         guard let error = WriteReply(reply.body).firstError else { return true }
         guard error.code == .duplicateKey else { throw error }
         return false
@@ -93,9 +63,10 @@ extension Router {
     func replaceCatalogEntry(
         _ entry: CatalogEntry, ifEpoch epoch: UInt64, in state: CatalogEntry.State? = nil, _ context: CommandContext
     ) async throws(QueryError) -> Bool {
-        let reply = try await askCatalog(
-            .update, CatalogCollections.collections, documents: [Router.replacement(entry, ifEpoch: epoch, state)],
-            context)
+        let statement = await copying(entry.descriptor.definitionBytes) {
+            Router.replacement(entry, ifEpoch: epoch, state)
+        }
+        let reply = try await askCatalog(.update, CatalogCollections.collections, documents: [statement], context)
         if let error = WriteReply(reply.body).firstError {
             guard error.code == .duplicateKey else { throw error }
             return false
@@ -127,5 +98,4 @@ extension Router {
             .delete, CatalogCollections.collections, documents: statements, context)
         if let error = WriteReply(reply.body).firstError { throw error }
     }
-
 }

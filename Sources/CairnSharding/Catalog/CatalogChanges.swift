@@ -98,14 +98,22 @@ extension Router {
     func install(
         _ descriptor: CollectionDescriptor, on groups: [GroupID]? = nil, yields: Bool = false, _ context: CommandContext
     ) async throws(QueryError) {
-        let request = GroupRequest(
-            .installDescriptor, collection: descriptor.id, epoch: descriptor.epoch,
-            body: InstallBody(descriptor: descriptor, yields: yields).document)
-        let questions = (groups ?? descriptor.groups).map { Question($0, request, descriptor) }
-        do throws(QueryError) { _ = try await caller.ask(questions, context).replies() } catch  where error.isStale {
-            // Someone was faster with a newer one, which fences as well.
+        let request = await copying(descriptor.definitionBytes) { GroupRequest(installing: descriptor, yields: yields) }
+        var left = (groups ?? descriptor.groups)[...]
+        var context = context
+        while !left.isEmpty {
+            let round = left.prefix(max(1, Router.installedAtOnceBytes / descriptor.definitionBytes))
+            left.removeFirst(round.count)
+            let results = await caller.ask(round.map { Question($0, request, descriptor) }, context)
+            do throws(QueryError) { _ = try results.replies() } catch  where error.isStale {
+                // Someone was faster with a newer one, which fences as well.
+            }
+            context = step(of: context)
         }
     }
+
+    /// Each group writes a descriptor to its log, and the groups of a node share one: small writes wait for all of it.
+    private static let installedAtOnceBytes = 4 << 20
 
     /// Drops a collection: frees the name, deletes at all groups, forgets the entry.
     /// - Returns: the descriptor that was dropped, nil when there was none of that name.
@@ -168,39 +176,5 @@ extension Router {
             }
         }
         try await removeCatalogEntries(collections.map(\.id), context)
-    }
-
-    /// Finishes or undoes what routers began and, being gone, will not finish. Safe to call at any time by any number
-    /// of routers; every few seconds by the node that leads the meta group is enough.
-    public func resumeCatalogWork() async {
-        let context = ownStep
-        let now = clock.wallMilliseconds
-        // A failure is met again at the next call.
-        guard
-            let entries = try? await catalogEntries(
-                changedSince: now - Router.changesLookedAfterMilliseconds, context)
-        else { return }
-        let recent = Set(entries.map(\.descriptor.id))
-        installed = installed.filter { recent.contains($0.key) }
-        var turnBegan = clock.nanoseconds
-        for entry in entries {
-            try? await makeWay(since: &turnBegan)
-            let isOld = now - entry.since > Router.abandonedAfterMilliseconds
-            switch entry.state {
-            case .ready where isOld:
-                // The router that changed it may have died before it told the groups.
-                let descriptor = entry.descriptor
-                guard !descriptor.isView, installed[descriptor.id] != descriptor.epoch else { continue }
-                if (try? await install(descriptor, context)) != nil {
-                    installed[descriptor.id] = descriptor.epoch
-                }
-            case .dropping where isOld: try? await finishDrop([entry.descriptor], context)
-            case .copying, .sealed, .moving:
-                if isAbandoned(entry) { try? await reopen(entry, context) }
-            case .filling where now - entry.since > Router.abandonedCopyAfterMilliseconds:
-                _ = try? await drop([entry.descriptor], in: .filling, context)
-            case .ready, .dropping, .filling: continue
-            }
-        }
     }
 }

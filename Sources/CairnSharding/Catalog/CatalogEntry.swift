@@ -50,16 +50,18 @@ struct CatalogEntry {
     }
 
     var document: Document {
-        var builder = DocumentBuilder()
+        // A dropped collection is only deleted, and of `restore` only the chunks are read.
+        let stored = state == .dropping ? descriptor.withoutDefinitions : descriptor
+        var builder = DocumentBuilder(capacity: stored.definitionBytes + 2_048)
         builder.append("_id", .int64(Int64(descriptor.id.rawValue)))
         builder.append("ns", .string(BSONString(name)))
         builder.append("db", .string(BSONString(descriptor.database)))
         builder.append("epoch", .int64(Int64(bitPattern: descriptor.epoch)))
         builder.append("state", .string(BSONString(state.rawValue)))
         builder.append("since", .date(milliseconds: since))
-        builder.append("descriptor", .document(descriptor.document))
+        builder.append("descriptor", .document(stored.document))
         if !restore.isEmpty {
-            var former = descriptor
+            var former = descriptor.withoutDefinitions
             former.chunks = restore
             builder.append("restore", .document(former.document))
         }
@@ -83,6 +85,14 @@ struct CatalogEntry {
         }
         self.state = state
         if case .date(let milliseconds)? = document["since"] { since = milliseconds } else { since = 0 }
+    }
+}
+
+extension CollectionDescriptor {
+    fileprivate var withoutDefinitions: CollectionDescriptor {
+        var bare = self
+        (bare.options, bare.indexes) = (Document(), [])
+        return bare
     }
 }
 

@@ -11,6 +11,8 @@ final class CatalogLease {
     private let router: Router
     private var entries: [CatalogEntry] = []
     private var isEnded = false
+    /// A renewal rewrites its entries. With long ones, the next must not queue up behind it.
+    private var isRenewing = false
 
     init(_ router: Router) {
         self.router = router
@@ -28,7 +30,7 @@ final class CatalogLease {
     private func scheduleRenewal() {
         router.clock.schedule(afterNanoseconds: Self.renewalNanoseconds) { [weak self] in
             guard let self, !isEnded else { return }
-            renew()
+            if !isRenewing { renew() }
             scheduleRenewal()
         }
     }
@@ -39,10 +41,11 @@ final class CatalogLease {
             ["q": .document(Router.filter(for: entry.descriptor, entry.state)), "u": .document(change)]
         }
         let catalog = CatalogCollections.collections
-        router.caller.tell(
-            Question(
-                .meta, GroupRequest(.update, collection: catalog.id, epoch: catalog.epoch, documents: statements),
-                catalog))
+        let request = GroupRequest(.update, collection: catalog.id, epoch: catalog.epoch, documents: statements)
+        var context = router.ownStep
+        context.deadline = router.clock.nanoseconds + 2 * Self.renewalNanoseconds
+        isRenewing = true
+        router.caller.start(Question(.meta, request, catalog), context) { [weak self] _ in self?.isRenewing = false }
     }
 }
 

@@ -69,14 +69,17 @@ extension Router {
         gone.epoch += 1
         let dropped = CatalogEntry(
             gone, state: .dropping, since: clock.wallMilliseconds + keepingOld, restore: old.restore)
+        let named = CatalogEntry(renamed, since: clock.wallMilliseconds)
+        let statements = await copying(renamed.definitionBytes) {
+            [
+                Router.replacement(dropped, ifEpoch: old.descriptor.epoch, old.state),
+                Router.replacement(named, ifEpoch: renamed.epoch - 1),
+            ]
+        }
         // The second stays as it is while the first holds its name, and the first when the second is gone or changed.
         let reply = try await askCatalog(
             .update, CatalogCollections.collections, body: WriteBody(wantsEach: true, needsLast: true).document,
-            documents: [
-                Router.replacement(dropped, ifEpoch: old.descriptor.epoch, old.state),
-                Router.replacement(
-                    CatalogEntry(renamed, since: clock.wallMilliseconds), ifEpoch: renamed.epoch - 1),
-            ], context)
+            documents: statements, context)
         if let error = WriteReply(reply.body).firstError, error.code != .duplicateKey { throw error }
         let matched = try WriteReply(reply.body).each().map { $0.matched > 0 }
         switch (isDropped: matched.first == true, isRenamed: matched.last == true) {

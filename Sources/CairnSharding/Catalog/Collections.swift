@@ -59,8 +59,7 @@ extension Router {
     func dropDatabase(_ command: ClientCommand) async throws(QueryError) -> Document {
         try Namespace.check(database: command.database)
         try refuseCatalogWrite(Namespace(trusted: command.database, ""))
-        var left = try await catalogEntries(database: command.database, command.context)
-            .filter { $0.state != .dropping }[...]
+        var left = try await catalogEntries(CatalogSelection(database: command.database), command.context)[...]
         if left.isEmpty { return Router.done }
         while !left.isEmpty {
             let round = left.prefix(Router.droppedAtOnce)
@@ -139,11 +138,12 @@ extension Router {
         try Namespace.check(database: command.database)
         let filter = try command.body.nested("filter") ?? Document()
         let namesOnly = command.body.flag("nameOnly") ?? false
-        let entries = try await catalogEntries(database: command.database, command.context)
+        let entries = try await entries(in: command.database, for: filter, namesOnly: namesOnly, command.context)
         // Who may not list them is told the names of those that it may use.
         let database = BSONString(command.database)
         let limit = command.account.flatMap { $0.rights.allow([.listCollections], on: database) ? nil : $0.rights }
-        let listed = try await apartIfMany(entries.count, command.context) {
+        let bytes = entries.reduce(0) { $0 + $1.descriptor.options.byteCount }
+        let listed = try await apartIfMany(entries.count, copying: bytes, command.context) {
             guard let limit else { return Router.listing(of: entries) }
             let usable = entries.filter { limit.touch(database, BSONString($0.descriptor.name)) }
             return Router.listing(of: usable).map(Router.nameAndType)
@@ -156,6 +156,19 @@ extension Router {
         return try await firstReply(
             try cursor(over: documents, namespace: "\(command.database).$cmd.listCollections"),
             batchSize: size.map { Int(clamping: $0) } ?? .max, isSingleBatch: false, command.context)
+    }
+
+    /// No more of the catalog than `listCollections` needs. Programs ask for one name, or for all, much more often than
+    /// for all definitions.
+    private func entries(
+        in database: String, for filter: Document, namesOnly: Bool, _ context: CommandContext
+    ) async throws(QueryError) -> [CatalogEntry] {
+        let isShort = filter.byteCount <= options.argumentBytesAtOnce
+        if isShort, case .string(let name)? = filter["name"] {
+            return try await catalogEntry(Namespace(trusted: database, name.string), context).map { [$0] } ?? []
+        }
+        let isOutline = namesOnly && isShort && filter.allSatisfy { $0.name == "name" || $0.name == "type" }
+        return try await catalogEntries(CatalogSelection(database: database, isOutline: isOutline), context)
     }
 
     private static func nameAndType(of listed: Document) -> Document {
@@ -199,7 +212,7 @@ extension Router {
         let filter = try command.body.nested("filter") ?? Document()
         // These are there without a collection of a client's.
         var collections: [String: [CollectionDescriptor]] = ["admin": [], "config": []]
-        for entry in try await catalogEntries(command.context) where entry.isClients {
+        for entry in try await catalogEntries(CatalogSelection(), command.context) where entry.isClients {
             collections[entry.descriptor.database, default: []].append(entry.descriptor)
         }
         var databases: [Document] = []

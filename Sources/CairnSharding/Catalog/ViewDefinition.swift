@@ -123,8 +123,7 @@ extension Router {
     /// The documents of `system.views`.
     func viewDocuments(of database: String, _ context: CommandContext) async throws(QueryError) -> [Document] {
         var documents: [Document] = []
-        for entry in try await catalogEntries(database: database, context)
-        where entry.state == .ready && entry.descriptor.isView {
+        for entry in try await catalogEntries(.views(in: database), context) where entry.state == .ready {
             let options = entry.descriptor.options
             documents.append(options.prepending("_id", .string(BSONString(entry.descriptor.namespace))))
         }

@@ -97,7 +97,7 @@ extension Router {
         _ definition: ViewDefinition, as namespace: Namespace, _ context: CommandContext
     ) async throws(QueryError) {
         _ = try Namespace(database: namespace.database, collection: definition.source)
-        let entries = try await catalogEntries(database: namespace.database, context)
+        let entries = try await catalogEntries(.views(in: namespace.database), context)
         try await hereOrApart(context) { () throws(QueryError) in
             try Router.check(definition, as: namespace, beside: entries)
         }

@@ -43,12 +43,22 @@ extension Router {
         try await apartIfMany(command.statementCount, command.context, work)
     }
 
-    /// Does something for each of `count` statements or documents: on another thread when there are many.
+    /// Does something for each of `count` statements or documents: on another thread when they or their bytes are many.
     func apartIfMany<Value: Sendable>(
-        _ count: Int, _ context: CommandContext = .endless, _ work: @escaping @Sendable () throws(QueryError) -> Value
+        _ count: Int, copying byteCount: Int = 0, _ context: CommandContext = .endless,
+        _ work: @escaping @Sendable () throws(QueryError) -> Value
     ) async throws(QueryError) -> Value {
-        guard count > Int(GroupRequest.statementsOfPart) else { return try work() }
+        guard count > Int(GroupRequest.statementsOfPart) || byteCount > Self.bytesCopiedAtOnce else {
+            return try work()
+        }
         return try await apart(isBounded: true, context, work)
+    }
+
+    /// Does something that copies so many bytes and cannot fail: on another thread when they are many.
+    func copying<Value: Sendable>(_ byteCount: Int, _ work: @escaping @Sendable () -> Value) async -> Value {
+        guard byteCount > Self.bytesCopiedAtOnce, let workers else { return work() }
+        return await withCheckedContinuation { continuation in workers.run(work) { continuation.resume(returning: $0) }
+        }
     }
 
     /// Does something where the command stands, and begins anew on another thread when that takes more than a
@@ -128,12 +138,7 @@ extension Router {
         _ operation: GroupOperation, to targets: Targets, of descriptor: CollectionDescriptor, copying byteCount: Int,
         _ body: @escaping @Sendable () -> Document
     ) async -> [Question] {
-        guard byteCount > Self.bytesCopiedAtOnce, let workers else {
-            return targets.questions(operation, body(), of: descriptor)
-        }
-        return await withCheckedContinuation { continuation in
-            workers.run({ targets.questions(operation, body(), of: descriptor) }) { continuation.resume(returning: $0) }
-        }
+        await copying(byteCount) { targets.questions(operation, body(), of: descriptor) }
     }
 
     /// The same for a query that needs nothing added.

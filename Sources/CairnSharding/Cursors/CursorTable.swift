@@ -184,29 +184,27 @@ struct CursorTable {
 
     // MARK: Reports
 
-    /// The cursors that wait for their clients, in the shape of `$currentOp` with `idleCursors`.
-    func idleDocuments(host: String) -> [Document] {
-        cursors.values.filter { !$0.cursor.isBusy }.sorted { $0.cursor.id < $1.cursor.id }.compactMap { holding in
-            guard let owner = holding.owner else { return nil }
-            let cursor = holding.cursor
-            var document: Document = [
-                "type": "idleCursor", "host": .string(BSONString(host)), "ns": .string(BSONString(cursor.namespace)),
-            ]
-            if let account = owner.account { document.append("effectiveUsers", [account.name].value(.user)) }
-            if let session = owner.session { document.append("lsid", session) }
-            if let lag = cursor.changes?.lagMilliseconds { document.append("lagMillis", .int64(Int64(clamping: lag))) }
-            let isTailable = cursor.tail != nil || cursor.changes != nil
-            document.append(
-                "cursor",
-                [
-                    "cursorId": .int64(cursor.id), "createdDate": .date(milliseconds: owner.openedAtMilliseconds),
-                    "lastAccessDate": .date(milliseconds: holding.usedAtMilliseconds),
-                    "nDocsReturned": .int64(holding.documents), "nBatchesReturned": .int64(holding.batches),
-                    "noCursorTimeout": .bool(owner.neverTimesOut), "tailable": .bool(isTailable),
-                    "awaitData": .bool(cursor.awaitsData),
-                    "originatingCommand": .document(owner.command),
-                ])
-            return document
-        }
+    /// A cursor in the shape of `$currentOp` with `idleCursors`; nil unless it waits for its client.
+    func idleDocument(of id: Int64, host: String) -> Document? {
+        guard let holding = cursors[id], !holding.cursor.isBusy, let owner = holding.owner else { return nil }
+        let cursor = holding.cursor
+        var document: Document = [
+            "type": "idleCursor", "host": .string(BSONString(host)), "ns": .string(BSONString(cursor.namespace)),
+        ]
+        if let account = owner.account { document.append("effectiveUsers", [account.name].value(.user)) }
+        if let session = owner.session { document.append("lsid", session) }
+        if let lag = cursor.changes?.lagMilliseconds { document.append("lagMillis", .int64(Int64(clamping: lag))) }
+        let isTailable = cursor.tail != nil || cursor.changes != nil
+        document.append(
+            "cursor",
+            [
+                "cursorId": .int64(cursor.id), "createdDate": .date(milliseconds: owner.openedAtMilliseconds),
+                "lastAccessDate": .date(milliseconds: holding.usedAtMilliseconds),
+                "nDocsReturned": .int64(holding.documents), "nBatchesReturned": .int64(holding.batches),
+                "noCursorTimeout": .bool(owner.neverTimesOut), "tailable": .bool(isTailable),
+                "awaitData": .bool(cursor.awaitsData),
+                "originatingCommand": .document(owner.command),
+            ])
+        return document
     }
 }

@@ -32,7 +32,7 @@ extension Router {
                 ]
             }
         case "collections":
-            return try await clientsEntries(context).map { entry in
+            return await clock.compactMapInTurns(try await clientsEntries(context)) { entry -> Document in
                 let descriptor = entry.descriptor
                 return [
                     "_id": .string(BSONString(descriptor.namespace)),
@@ -72,7 +72,7 @@ extension Router {
     }
 
     private func clientsEntries(_ context: CommandContext) async throws(QueryError) -> [CatalogEntry] {
-        let entries = try await catalogEntries(context)
+        let entries = try await catalogEntries(CatalogSelection(), context)
         return try await apartIfMany(entries.count, context) {
             entries.filter(\.isClients).sorted { $0.descriptor.namespace < $1.descriptor.namespace }
         }

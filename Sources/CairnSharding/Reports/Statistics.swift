@@ -1,6 +1,16 @@
 import CairnBSON
 import CairnQuery
 
+extension Document {
+    /// Has a field for each index. The name of an index may have zero bytes; that of a field cannot, and shows `\0`.
+    init(byIndex fields: [(name: String, value: Value)]) {
+        self.init(
+            fields.map { name, value in
+                (String(decoding: name.utf8.flatMap { $0 == 0 ? Array(#"\0"#.utf8) : [$0] }, as: UTF8.self), value)
+            })
+    }
+}
+
 /// What the groups counted of one collection, together.
 struct CollectionStatistics {
     var count: Int64 = 0
@@ -30,7 +40,7 @@ struct CollectionStatistics {
         builder.append("totalSize", Router.number((storageSize + indexSize) / scale))
         builder.append(
             "indexSizes",
-            .document(Document(indexSizes.map { ($0.name, Router.number($0.size / scale)) })))
+            .document(Document(byIndex: indexSizes.map { ($0.name, Router.number($0.size / scale)) })))
         builder.append("scaleFactor", Router.number(scale))
         builder.append(
             "shards",
@@ -145,7 +155,7 @@ extension Router {
         var indexes = 0
         var views = 0
         var turnBegan = clock.nanoseconds
-        for entry in try await catalogEntries(database: command.database, command.context)
+        for entry in try await catalogEntries(CatalogSelection(database: command.database), command.context)
         where entry.isClients {
             if entry.descriptor.isView {
                 views += 1

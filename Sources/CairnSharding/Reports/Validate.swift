@@ -92,8 +92,8 @@ private struct ValidationSummary {
         return [
             "ns": .string(BSONString(namespace.description)), "nInvalidDocuments": Router.number(invalid),
             "nrecords": Router.number(records), "nIndexes": .int32(Int32(all.count)),
-            "keysPerIndex": .document(Document(all.map { ($0.0, Router.number($0.1)) })),
-            "indexDetails": .document(Document(all.map { ($0.0, .document(["valid": .bool($0.2)])) })),
+            "keysPerIndex": .document(Document(byIndex: all.map { ($0.0, Router.number($0.1)) })),
+            "indexDetails": .document(Document(byIndex: all.map { ($0.0, .document(["valid": .bool($0.2)])) })),
             "missingIndexEntries": Router.number(indexes.reduce(0) { $0 + $1.missing }),
             "extraIndexEntries": Router.number(indexes.reduce(0) { $0 + $1.extra }),
             "valid": .bool(errors.isEmpty), "repaired": false, "warnings": [], "errors": .array(BSONArray(errors)),

@@ -125,24 +125,30 @@ extension Router {
     ) async throws(QueryError) {
         guard await isAt(.changeStreams) else { return }
         // The number makes it differ from the last one.
-        var notice = origin.names.appending("number", .int64(Int64(bitPattern: random())))
-            .appending("kind", .text(kind.rawValue)).appending("details", .document(details))
-        if let uuid = origin.uuid { notice.append("uuid", uuid) }
-        let statement: Document = ["q": ["_id": "last"], "u": .document(notice), "upsert": true]
+        var head = origin.names.appending("number", .int64(Int64(bitPattern: random())))
+            .appending("kind", .text(kind.rawValue))
+        if let uuid = origin.uuid { head.append("uuid", uuid) }
+        let statement: Document = await copying(details.byteCount) { [head] in
+            ["q": ["_id": "last"], "u": .document(head.appending("details", .document(details))), "upsert": true]
+        }
         let reply = try await askCatalog(.update, CatalogCollections.notices, documents: [statement], step(of: command))
         if let error = WriteReply(reply.body).firstError { throw error }
     }
+
+    /// An event is a document, and has its other fields besides. Two long validators do not fit into one.
+    private static let detailBytesMax = (16 << 20) - (16 << 10)
 
     /// The same for `collMod`, which has found the collection so.
     func announce(modified former: CollectionDescriptor, by command: ClientCommand) async throws(QueryError) {
         let asked = command.body.filter { !Self.ignoredOptions.contains($0.name.string) && $0.name != "comment" }
         let origin = Change.Origin(former)
-        var details: Document = [
-            "operationDescription": .document(Document(asked.dropFirst().map { ($0.name.string, $0.value) }))
-        ]
-        if let uuid = origin.uuid {
-            details.append(
-                "stateBeforeChange", ["collectionOptions": .document(former.options.prepending("uuid", uuid))])
+        let fields = asked.dropFirst().map { ($0.name.string, $0.value) }
+        let bytes = command.body.byteCount + former.options.byteCount
+        let details = await copying(bytes) { [uuid = origin.uuid] () -> Document in
+            let details: Document = ["operationDescription": .document(Document(fields))]
+            guard let uuid, bytes <= Self.detailBytesMax else { return details }
+            let before: Document = ["collectionOptions": .document(former.options.prepending("uuid", uuid))]
+            return details.appending("stateBeforeChange", .document(before))
         }
         try await announce(.modify, of: origin, details: details, for: command.context)
     }

@@ -293,8 +293,8 @@ extension Router {
     // MARK: - Reports
 
     /// The transactions that have not ended, in the shape of `$currentOp` with `idleSessions`.
-    package func openTransactions(host: String) -> [Document] {
-        transactions.values.sorted { $0.id < $1.id }.compactMap { transaction in
+    package func openTransactions(host: String) async -> [Document] {
+        await clock.compactMapInTurns(Array(transactions.values)) { transaction in
             let state = transaction.state
             switch state.phase {
             case .open, .committing: break
