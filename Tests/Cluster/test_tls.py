@@ -181,6 +181,21 @@ def test_F08_a_herd_that_leaves_in_its_handshakes_holds_no_loop(secure):
     assert is_answered(secure.base, context, HELLO)
 
 
+@pytest.mark.parametrize("says_so", [True, False])
+def test_a_client_that_ends_its_half_of_the_connection_is_let_go(secure, says_so):
+    with connect(secure.base, secure.certificates.context()) as connection:
+        connection.sendall(HELLO)
+        assert connection.recv(4096)
+        if says_so:
+            # It sends TLS's own last word, waits for the node's, and keeps the socket open.
+            connection.unwrap()
+        else:
+            connection.shutdown(socket.SHUT_WR)
+        while connection.recv(4096):
+            pass
+    assert is_answered(secure.base, secure.certificates.context(), HELLO)
+
+
 def test_the_connection_string_of_a_secure_cluster_works_and_outlives_a_node(secure):
     with MongoClient(secure.address) as client:
         stones, long = client.hill.stones, os.urandom(3 << 20)

@@ -32,7 +32,7 @@ final class LoopTurns {
     private var waiting: Deque<(givesWay: Bool, work: () -> Void)> = []
     /// Work that runs in the next turn, all of it, ahead of ``waiting``.
     private var forNextTurn: [() -> Void] = []
-    /// Steps of handshakes. All of them have one place in ``waiting``, so that other work is not behind thousands.
+    /// Steps of handshakes and closings. All have one place in ``waiting``, so that other work is not behind thousands.
     private var newcomers: Deque<() -> Void> = []
     /// Steps of requests for which a turn had no time. They have one place in ``waiting``, too.
     private var backlog = FairQueue<Lane, () -> Void>()
@@ -193,7 +193,7 @@ final class LoopTurns {
 
     static func noteShortAnswerHere() { unsafe ofThread.currentValue?.noteShortAnswer() }
 
-    /// Runs a step of a new connection's handshake on the calling loop: at once, unless the turn has had its share.
+    /// Runs a step of a connection's handshake or closing on the calling loop: at once, unless the turn is over.
     ///
     /// - Parameter isUrgent: whether it goes ahead of the steps that wait.
     static func admit(isUrgent: Bool, _ step: @escaping () -> Void) {

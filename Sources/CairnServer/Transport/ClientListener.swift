@@ -111,7 +111,10 @@ final class ClientChannelHandler: ChannelInboundHandler {
         unsafe buffer.withUnsafeReadableBytes { unsafe decoder.feed($0) }
         do throws(WireError) {
             while let message = try decoder.next() {
-                hasSpoken = true
+                if !exchange(&hasSpoken, with: true) {
+                    // It fails when the channel has just been closed.
+                    try? DeparturePace.begin(on: context.channel, mayHaveTLS: loop.shared.configuration.tls != .off)
+                }
                 if decoder.messageBytesMax == Login.strangerBytesMax,
                     let unpacked = OpCompressed.announcedByteCount(in: message), unpacked > Login.strangerBytesMax
                 {
@@ -162,6 +165,10 @@ final class ClientChannelHandler: ChannelInboundHandler {
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         if let connection { loop.assumeIsolated { $0.writabilityChanged(on: connection) } }
         context.fireChannelWritabilityChanged()
+    }
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        if event as? ChannelEvent == .inputClosed { DeparturePace.close(context) }
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
