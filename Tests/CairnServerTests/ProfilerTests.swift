@@ -79,7 +79,7 @@ import Testing
 
 @Suite struct RateLimitTests {
     @Test func soManyASecondAndNoMore() {
-        var limit = PlanQuestions(perSecond: 2)
+        var limit = SecondQuota(perSecond: 2)
         let admitted = [0, 1, 2, 1_000_000_000].map { limit.admit(now: $0) }
         #expect(admitted == [true, true, false, true])
     }

@@ -34,6 +34,9 @@ enum MetricsPage {
             "cairn_audit_lost_events_total", .counter, "Events that the audit log could not take.",
             shared.audit?.lostCount.load(ordering: .relaxed) ?? 0)
         page.add(
+            "cairn_log_lost_lines_total", .counter, "Lines that standard error did not take.",
+            NodeLog.current.output.lostCount)
+        page.add(
             "cairn_certificate_end_seconds", .gauge, "When the node's certificate ends, since 1970; 0 without one.",
             Int(shared.tls.material?.ends?.timeIntervalSince1970 ?? 0))
         if let space = await node.space() {

@@ -94,7 +94,7 @@ struct CollectionUses: Sendable {
 
     mutating func note(_ namespace: String, _ kind: Kind, microseconds: Int64) {
         // A command that was refused for its name comes here too.
-        guard namespace.utf8.count <= Namespace.bytesMax else { return }
+        guard namespace.utf8.count <= Namespace.bytesMax, !namespace.utf8.contains(0) else { return }
         guard uses[namespace] != nil || uses.count < Self.collectionsMax else { return }
         uses[namespace, default: Use()].add(kind, microseconds: microseconds)
     }

@@ -45,11 +45,15 @@ enum InventoryCommands {
     }
 
     private static func top(_ invocation: Invocation, _ node: isolated NodeLoop) async throws -> Document {
-        var uses = CollectionUses()
-        for loop in node.siblings { uses.add(await loop.collectionUses) }
-        var totals: Document = ["note": "all times in microseconds"]
-        for (namespace, use) in uses.sorted { totals.append(namespace, .document(use.document)) }
-        return ["totals": .document(totals), "ok": .double(1)]
+        var ofLoops: [CollectionUses] = []
+        for loop in node.siblings { ofLoops.append(await loop.collectionUses) }
+        return await LargeMessages.apart { [ofLoops] in
+            var uses = CollectionUses()
+            for ofLoop in ofLoops { uses.add(ofLoop) }
+            var totals = DocumentBuilder()
+            totals.append("note", "all times in microseconds")
+            for (namespace, use) in uses.sorted { totals.append(namespace, .document(use.document)) }
+            return ["totals": .document(totals.finish()), "ok": .double(1)]
+        }
     }
-
 }

@@ -3,6 +3,7 @@ import CairnBSON
 import DequeModule
 import Foundation
 import Synchronization
+import SystemPackage
 
 /// The log of this process: where `getLog` finds its last lines, and whose level can change while it runs.
 ///
@@ -20,6 +21,17 @@ public final class NodeLog: Sendable {
         var level = Logger.Level.info
     }
     private let state = Mutex(State())
+
+    let output = LogOutput {
+        try FileDescriptor.standardError.writeAll($0.utf8)
+    } onLoss: {
+        Logger(label: "cairn").warning("standard error did not take all lines", metadata: ["lost": "\($0)"])
+    }
+
+    private init() {
+        // The last lines say why the process ends.
+        atexit { NodeLog.current.output.drain(until: .now() + .seconds(1)) }
+    }
 
     /// The least severe level that is logged.
     public var level: Logger.Level {
@@ -80,6 +92,10 @@ public final class NodeLog: Sendable {
 
 /// Writes to standard error, and remembers the last lines in ``NodeLog/current``.
 public struct NodeLogHandler: LogHandler {
+    private struct Output: TextOutputStream, Sendable {
+        func write(_ line: String) { NodeLog.current.output.write(line) }
+    }
+
     private let label: String
     private var stream: StreamLogHandler
     /// Set where a part of the node is to be quieter than the rest.
@@ -87,7 +103,7 @@ public struct NodeLogHandler: LogHandler {
 
     public init(label: String) {
         self.label = label
-        stream = StreamLogHandler.standardError(label: label)
+        stream = StreamLogHandler(label: label, stream: Output())
         stream.logLevel = .trace
     }
 

@@ -4,7 +4,7 @@ import Logging
 import NIOCore
 
 /// Admits so many a second.
-struct PlanQuestions {
+struct SecondQuota {
     let perSecond: Int
     private var second: UInt64 = 0
     private var admitted = 0
@@ -38,6 +38,7 @@ extension NodeLoop {
         guard let interest = shared.profiler.interest(in: request.database, nanoseconds: waits ? 0 : elapsed),
             !specification.traits.contains(.unprofiled)
         else { return }
+        if interest.isOnlySlow, leavesOutSlowOperation() { return }
         // When everything is slow, asking for plans must not make it slower.
         // Nor must a long answer stay in memory for it while others are under way.
         let isLong = reply.byteCount > LargeMessages.byteCount
@@ -47,15 +48,23 @@ extension NodeLoop {
             endedAt: clock.wallMilliseconds, planSummary: asksForPlan ? await planSummary(of: request, command) : nil)
         if shared.configuration.redactsLog { record = OperationRecord.redacted(record) }
         guard shared.profiler.add(record, of: request.database, interest) else { return }
-        shared.logger.info(
-            "slow operation",
-            metadata: [
-                "ns": "\(request.recordedNamespace(specification))", "durationMillis": "\(elapsed / 1_000_000)",
-                "planSummary": "\(record["planSummary"]?.stringValue ?? "-")",
-                "command":
-                    "\(ExtendedJSON.beginning(of: record["command"]?.asDocument ?? Document(), bytesMax: 2_000))",
-                "client": "\(connection.remote)",
-            ])
+        var metadata: Logger.Metadata = [
+            "ns": "\(request.recordedNamespace(specification))", "durationMillis": "\(elapsed / 1_000_000)",
+            "planSummary": "\(record["planSummary"]?.stringValue ?? "-")",
+            "command": "\(ExtendedJSON.beginning(of: record["command"]?.asDocument ?? Document(), bytesMax: 2_000))",
+            "client": "\(connection.remote)",
+        ]
+        if sessions.slowLinesLeftOut > 0 { metadata["leftOut"] = "\(exchange(&sessions.slowLinesLeftOut, with: 0))" }
+        shared.logger.info("slow operation", metadata: metadata)
+    }
+
+    /// All requests of a herd are slow, and a line takes longer than a short request: to log each would make the herd
+    /// slower still.
+    private func leavesOutSlowOperation() -> Bool {
+        let now = clock.nanoseconds
+        guard clock.hasHerd(at: now), !sessions.slowLinesInHerd.admit(now: now) else { return false }
+        sessions.slowLinesLeftOut += 1
+        return true
     }
 
     /// How the groups would find the documents of such a command now, which is as they did unless an index came or went meanwhile.

@@ -27,7 +27,11 @@ final class Profiler: Sendable {
     struct Interest: Sendable, Hashable {
         var isLogged: Bool
         var isRecorded: Bool
+        /// Whether the database's filter has the last word.
+        var isFiltered = false
         var any: Bool { isLogged || isRecorded }
+        /// Whether nobody has asked for it, and it is logged for its time alone.
+        var isOnlySlow: Bool { !isRecorded && !isFiltered }
     }
 
     fileprivate struct Profile {
@@ -56,7 +60,7 @@ final class Profiler: Sendable {
         return state.withLock { state in
             let profile = state.profiles[database]
             let level = profile?.level ?? 0
-            if profile?.filter != nil { return Interest(isLogged: true, isRecorded: level > 0) }
+            if profile?.filter != nil { return Interest(isLogged: true, isRecorded: level > 0, isFiltered: true) }
             let isSampled =
                 isSlow && (state.settings.sampleRate >= 1 || .random(in: 0..<1) < state.settings.sampleRate)
             let interest = Interest(isLogged: isSampled, isRecorded: level == 2 || (level == 1 && isSampled))

@@ -144,9 +144,10 @@ extension NodeLoop {
     }
 
     /// The sessions that were used on the node and that this loop tells of, so that each is told of once.
-    func sessionDocuments() -> [Document] {
-        sessions.recentSessions.documents(now: clock.wallMilliseconds) {
-            Int($0.data.last ?? 0) % max(siblings.count, 1) == index
+    func sessionDocuments() async -> [Document] {
+        let (recent, now, loops) = (sessions.recentSessions, clock.wallMilliseconds, max(siblings.count, 1))
+        return await LargeMessages.apart { [index] in
+            recent.documents(now: now) { Int($0.data.last ?? 0) % loops == index }
         }
     }
 }

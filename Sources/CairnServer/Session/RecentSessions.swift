@@ -2,8 +2,8 @@ import CairnSecurity
 import CairnBSON
 
 /// The logical sessions that clients used on a node, and when, as one loop knows it: to the minute where it was another
-/// loop. A session that nobody used for its lifetime is forgotten, and when there are too many the one that rested
-/// longest: it is a list to look at, nothing depends on it.
+/// loop. A session that nobody used for its lifetime is not shown. When there are too many, those that rested longest
+/// are forgotten: it is a list to look at, nothing depends on it.
 struct RecentSessions {
     static let lifetimeMilliseconds: Int64 = 30 * 60_000
     /// Sessions that one loop remembers.
@@ -72,14 +72,10 @@ struct RecentSessions {
         for id in forgotten { lastUses[id] = nil }
     }
 
-    private mutating func expire(now: Int64) {
-        lastUses = lastUses.filter { now - $0.value.at < Self.lifetimeMilliseconds }
-    }
-
     /// Some of the sessions in the shape of `$listLocalSessions`.
-    mutating func documents(now: Int64, where isWanted: (Binary) -> Bool = { _ in true }) -> [Document] {
-        expire(now: now)
-        return lastUses.filter { isWanted($0.key) }.map { id, lastUse in
+    func documents(now: Int64, where isWanted: (Binary) -> Bool = { _ in true }) -> [Document] {
+        lastUses.compactMap { id, lastUse in
+            guard now - lastUse.at < Self.lifetimeMilliseconds, isWanted(id) else { return nil }
             let session: Document = [
                 "_id": ["id": .binary(id), "uid": .binary(Binary(Name.digest(of: lastUse.user)))],
                 "lastUse": .date(milliseconds: lastUse.at),
