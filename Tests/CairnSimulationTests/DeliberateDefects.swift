@@ -14,7 +14,7 @@ struct DeliberateDefectsInNodes {
 
     /// Stale ones cost minutes. The table that the tests print has the present ones.
     private static let known: [String: UInt64] = [
-        "voteWithoutPersisting": 37, "acknowledgeUnsyncedAppend": 339, "purgeBeyondDurable": 75, "shareWhileBehind": 54,
+        "voteWithoutPersisting": 37, "acknowledgeUnsyncedAppend": 5, "purgeBeyondDurable": 75, "shareWhileBehind": 54,
         "skipLogSync": 4, "omitTableFromSnapshot": 6, "readFromFollower": 4, "keepSessionsInMemory": 3,
     ]
 
