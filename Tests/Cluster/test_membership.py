@@ -1,6 +1,7 @@
 """Nodes join, leave and are replaced while clients write."""
 
 import contextlib
+import fcntl
 import http.client
 import os
 import pathlib
@@ -236,6 +237,32 @@ def test_an_added_node_holds_nothing_until_it_runs_and_the_list_says_what_is(own
     for _ in range(2):
         said = tool(cluster, "serve", "--data", tmp_path / "data").stdout
         assert "node 4 was removed from the cluster" in said and "--node" not in said
+
+
+def test_a_removed_node_says_why_it_ends_to_a_log_that_is_read_late(own_cluster, tmp_path):
+    cluster = own_cluster
+    node_command(cluster, "add", "--data", tmp_path / "data", "--client", f"127.0.0.1:{cluster.base + 3}")
+    node_command(cluster, "remove", 4)
+    reading, writing = os.pipe()
+    os.write(writing, b"\n" * fcntl.fcntl(writing, fcntl.F_GETPIPE_SZ))
+    command = [cluster.environment["CAIRN_BINARY"], "serve", "--data", tmp_path / "data"]
+    with open(reading) as log, subprocess.Popen(command, stderr=writing) as node:
+        os.close(writing)
+        try:
+            undismissed = time.monotonic()
+            end = undismissed + 60
+            # Its loop and its deputy each hear it from two peers, and both end the process.
+            while sum("node 4 was removed" in log_of(cluster, number) for number in (1, 2, 3)) < 2:
+                undismissed = time.monotonic()
+                in_time(undismissed < end, "no two peers turn the node away")
+                time.sleep(0.01)
+            time.sleep(0.2)
+            in_time(time.monotonic() < undismissed + 0.5, "the log was read late")
+            said = log.read()
+            assert node.wait(60) == 70
+        finally:
+            node.kill()
+    assert "node 4 was removed from the cluster" in said and "the node ends" in said
 
 
 def test_the_list_says_what_nodes_hold_while_no_group_has_a_leader(own_cluster):

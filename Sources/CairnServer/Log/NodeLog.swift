@@ -29,9 +29,11 @@ public final class NodeLog: Sendable {
     }
 
     private init() {
-        // The last lines say why the process ends.
-        atexit { NodeLog.current.output.drain(until: .now() + .seconds(1)) }
+        atexit { NodeLog.current.drain() }
     }
+
+    /// Gives the last lines, which say why the process ends, a second to get out.
+    func drain() { output.drain(until: .now() + .seconds(1)) }
 
     /// The least severe level that is logged.
     public var level: Logger.Level {

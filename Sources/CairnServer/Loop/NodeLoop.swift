@@ -286,7 +286,9 @@ actor NodeLoop: LoopActor {
 
 /// Ends the process at once: after a failed sync nothing that it believes about its disk may be acted upon.
 func fatalExit() -> Never {
-    exit(70)
+    // Several threads may get here together. A second `exit` would not wait for the handlers that the first one runs.
+    NodeLog.current.drain()
+    _exit(70)
 }
 
 extension NodeLoop {
