@@ -146,6 +146,43 @@ struct LargeCatalogTests {
         #expect(try await cluster.listed().map { $0["options"]?.asDocument?["validator"] } == [Self.short])
     }
 
+    @Test func aRouterThatEndsBetweenTwoGroupsLeavesNoneWithoutTheValidator() async throws {
+        _ = try await cluster.insert("a", (0..<20).map { ["_id": .int32($0)] })
+        cluster.losesRequest = { request, group in request.operation == .installDescriptor && group == GroupID(2) }
+        try await cluster.fails(.hostUnreachable, ["collMod": "a", "validator": Self.long()])
+        func haveIt() -> [Bool] {
+            (1...2).map { cluster.group($0).replica.database.descriptors.contains { $0.options["validator"] != nil } }
+        }
+        #expect(haveIt() == [true, false])
+        cluster.losesRequest = { _, _ in false }
+        cluster.clock.advance(nanoseconds: 60_000_000_000)
+        try await cluster.resumeCatalogWork()
+        #expect(haveIt() == [true, true])
+    }
+
+    /// Each renewal takes three seconds, and one is due every two.
+    @Test(arguments: [
+        (padding: 0, areLost: true, secondsApart: 2), (0, false, 2), (300_000, true, 3), (300_000, false, 4),
+    ])
+    func onlyALongEntryWaitsForItsLastRenewal(padding: Int, areLost: Bool, secondsApart: UInt64) async throws {
+        let validator: Value = ["a": ["$ne": .text(String(repeating: "x", count: padding))]]
+        try await cluster.ok(["create": "a", "validator": validator, "placement": "single"])
+        _ = try await cluster.insert("a", [["_id": 1]])
+        func isRenewal(_ request: GroupRequest) -> Bool {
+            request.collection == .catalog && request.documents.first?["u"]?.asDocument?["$set"] != nil
+        }
+        var sent: [UInt64] = []
+        cluster.delays = { [clock = cluster.clock] request, _ in
+            guard isRenewal(request) else { return request.operation == .changes ? 15_000_000_000 : nil }
+            sent.append(clock.nanoseconds)
+            return 3_000_000_000
+        }
+        cluster.losesRequest = { request, _ in areLost && isRenewal(request) }
+        try await cluster.ok(["shardCollection": "test.a", "key": ["_id": "hashed"]], database: "admin")
+        try #require(sent.count > 1)
+        #expect(sent[1] - sent[0] == secondsApart * 1_000_000_000)
+    }
+
     /// - Parameter isRefused: whether the first try to send it fails for good.
     @Test(arguments: [false, true]) func F08_manyFirstRequestsSendADescriptorOnce(isRefused: Bool) async throws {
         try await cluster.ok(["create": "a", "validator": Self.short, "placement": "single"])

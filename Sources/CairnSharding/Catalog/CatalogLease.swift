@@ -7,12 +7,15 @@ import CairnQuery
 /// the change (``Router/resumeCatalogWork()``). A renewal names epoch and state, so that a late one does nothing.
 final class CatalogLease {
     private static let renewalNanoseconds: UInt64 = 2_000_000_000
+    /// A renewal rewrites its entries. With longer ones than this, the next must not queue up behind it.
+    private static let shortBytesMax = 256 << 10
 
     private let router: Router
     private var entries: [CatalogEntry] = []
     private var isEnded = false
-    /// A renewal rewrites its entries. With long ones, the next must not queue up behind it.
-    private var isRenewing = false
+    private var renewalsUnderWay = 0
+    /// Whether a renewal was due, and was left out for the one under way.
+    private var isOverdue = false
 
     init(_ router: Router) {
         self.router = router
@@ -30,7 +33,8 @@ final class CatalogLease {
     private func scheduleRenewal() {
         router.clock.schedule(afterNanoseconds: Self.renewalNanoseconds) { [weak self] in
             guard let self, !isEnded else { return }
-            if !isRenewing { renew() }
+            isOverdue = renewalsUnderWay > 0 && entries.contains { $0.descriptor.definitionBytes > Self.shortBytesMax }
+            if !isOverdue { renew() }
             scheduleRenewal()
         }
     }
@@ -44,8 +48,12 @@ final class CatalogLease {
         let request = GroupRequest(.update, collection: catalog.id, epoch: catalog.epoch, documents: statements)
         var context = router.ownStep
         context.deadline = router.clock.nanoseconds + 2 * Self.renewalNanoseconds
-        isRenewing = true
-        router.caller.start(Question(.meta, request, catalog), context) { [weak self] _ in self?.isRenewing = false }
+        renewalsUnderWay += 1
+        router.caller.start(Question(.meta, request, catalog), context) { [weak self] result in
+            guard let self else { return }
+            renewalsUnderWay -= 1
+            if case .failure = result, exchange(&isOverdue, with: false), !isEnded { renew() }
+        }
     }
 }
 
