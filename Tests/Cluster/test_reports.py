@@ -80,6 +80,25 @@ def test_F08_a_herd_of_connections_is_listed_and_leaves(alone):
         time.sleep(0.05)
 
 
+@pytest.mark.parametrize(("count", "letters"), [(4, 6_000_000), (90, 200_000)])
+def test_commands_that_together_outgrow_an_answer_are_listed(alone, count, letters):
+    admin, name = alone.node(1).admin, f"long{count}"
+    blocked = {"failCommands": ["distinct"], "blockConnection": True, "blockTimeMS": 60_000}
+    admin.command("configureFailPoint", "failCommand", mode={"times": count}, data=blocked)
+    with contextlib.ExitStack() as stack:
+        for number in range(count):
+            member = Connection(alone.base, "reports")
+            stack.enter_context(member.socket)
+            command = {"distinct": name, "query": {"a": "x" * letters}, "key": "a", "comment": number}
+            member.socket.sendall(member.message(command))
+        deadline = time.monotonic() + 20
+        while len(listed := admin.command({"currentOp": 1, "command.distinct": name})["inprog"]) < count:
+            in_time(time.monotonic() < deadline, "the commands are not listed")
+            time.sleep(0.05)
+    assert sorted(each["command"]["comment"] for each in listed) == list(range(count))
+    assert all("xxxx" in each["command"]["$truncated"] and "query" not in each["command"] for each in listed)
+
+
 def test_F08_of_a_slow_herd_some_are_logged_and_the_others_counted(alone):
     db, count = alone.node(1).slow, 400
     db.c.insert_many({"text": "x" * 50} for _ in range(1_500))

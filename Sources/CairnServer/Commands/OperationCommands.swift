@@ -68,7 +68,38 @@ enum OperationCommands {
             }
         }
         let matched = try await node.router?.matching(conditions, among: operations) ?? []
-        return await LargeMessages.apart { ["inprog": .array(BSONArray(matched.map(Value.document))), "ok": 1.0] }
+        return await LargeMessages.apart {
+            ["inprog": .array(BSONArray(fitting(matched).map(Value.document))), "ok": 1.0]
+        }
+    }
+
+    /// Bytes of a command that are shown as a rule, and when the list would not fit into an answer.
+    fileprivate static let commandBytesMax = 256 << 10
+    private static let briefCommandBytesMax = 512
+    private static let listBytesMax = 15 << 20
+
+    /// The list is needed most when many large commands are under way.
+    private static func fitting(_ operations: [Document]) -> [Document] {
+        guard operations.reduce(0, { $0 + $1.byteCount + 8 }) > listBytesMax else { return operations }
+        return operations.map { operation in
+            guard let command = operation["command"]?.asDocument else { return operation }
+            var brief = operation
+            brief.set("command", .document(shown(command, within: briefCommandBytesMax)))
+            return brief
+        }
+    }
+
+    /// A long command keeps its short fields, by which filters find it. `$truncated` has the beginning of all of it.
+    fileprivate static func shown(_ command: Document, within bytesMax: Int) -> Document {
+        guard command.byteCount > bytesMax else { return command }
+        var builder = DocumentBuilder()
+        var room = bytesMax
+        for field in command.prefix(64) where field.bytes.count <= room / 2 && !field.isNamed("$truncated") {
+            builder.append(element: field)
+            room -= field.bytes.count
+        }
+        builder.append("$truncated", ExtendedJSON.beginning(of: command, bytesMax: min(bytesMax / 2, 1_000)))
+        return builder.finish()
     }
 }
 
@@ -110,7 +141,7 @@ extension NodeLoop {
         builder.append("op", (request.command?.specification.kind ?? .command).rawValue)
         let collection: String = request.body.first?.value.stringValue ?? "$cmd"
         builder.append("ns", "\(request.database).\(collection)")
-        builder.append("command", request.shownBody)
+        builder.append("command", OperationCommands.shown(request.shownBody, within: OperationCommands.commandBytesMax))
         if request.command?.name == "createIndexes",
             let build = router?.indexBuilds.builds(on: "\(request.database).\(collection)").first
         {
