@@ -129,7 +129,7 @@ extension DataGroup {
     }
 
     /// Whether large writes may go on: not while much of them is on its way, because what others write comes behind it.
-    private var mayGoOn: Bool { room.countForTurn > 0 && !isPausing && !database.hasMuchUnderWay }
+    var mayGoOn: Bool { room.countForTurn > 0 && !isPausing && !database.hasMuchUnderWay }
 
     /// Whether what waited may go on now. Whatever else the loop has done in this turn, something gets done.
     func hasTime(since began: UInt64) -> Bool {
@@ -211,7 +211,7 @@ extension DataGroup {
     public var hasFullEntry: Bool { openBytes >= options.batchBytes && canPropose }
 
     private var canPropose: Bool {
-        guard database.hasProposal, !isPacking, bytesInFlight < options.bytesInFlightMax,
+        guard database.hasProposal, !isPacking, !gathersShares, bytesInFlight < options.bytesInFlightMax,
             throttledUntil == 0 || clock.nanoseconds >= throttledUntil
         else { return false }
         if openBytes >= options.batchBytes { return true }
@@ -232,7 +232,7 @@ extension DataGroup {
         heldBackSince = nil
         herdGathersUntil = comesBackToWrites ? clock.nanoseconds &+ Self.herdGatherNanoseconds : 0
         let now = UInt64(max(0, clock.wallMilliseconds))
-        openBytes = 0
+        (openBytes, sharedBytes) = (0, 0)
         while let proposal = takePackedProposal(nowMilliseconds: now) {
             // Statements are refused before it comes to this. Once committed, it would stop replicas for good.
             guard proposal.canBeUnpacked else { return dropTip("an entry is larger than replicas unpack") }
@@ -276,7 +276,7 @@ extension DataGroup {
         inFlight.removeAll()
         bytesInFlight = 0
         heldBackSince = nil
-        openBytes = 0
+        (openBytes, sharedBytes) = (0, 0)
         evict(after: .tip, reason)
     }
 }

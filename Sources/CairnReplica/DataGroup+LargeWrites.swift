@@ -57,6 +57,7 @@ extension DataGroup {
             largeWritePace.underWay += 1
         }
         largeWritePace.noteShare(in: waiting.request.collection, at: ended)
+        sharedBytes &+= max(bytes, Self.gatheredBytesMax / Self.gatheredSharesMax)
         if database.isShipping(for: waiting.prepared) {
             if evaluation.restsOn > 0 { waiting.sentPiecesAt = ended }
             return
@@ -71,6 +72,16 @@ extension DataGroup {
         isPausing = true
         beginPause(of: end - ended, atLatest: ended &+ LargeWritePace.pauseNanosecondsMax)
     }
+
+    /// Whether the open proposal waits for the next share. Each entry costs all replicas a message and a sync. A single
+    /// large write gains more from having them work meanwhile, and a small one would wait behind the longer entry.
+    var gathersShares: Bool {
+        (1..<Self.gatheredBytesMax).contains(sharedBytes) && largeWritePace.underWay > 1 && mayGoOn
+            && !largeWritePace.hasSeenSmallRequest(at: clock.nanoseconds)
+    }
+
+    private static let gatheredBytesMax = 512 << 10
+    private static let gatheredSharesMax = 4
 
     /// To be called when the last share of a write is applied. Begins a pause if that was pieces.
     func pauseAfterPieces(of waiting: Waiting) {

@@ -110,6 +110,8 @@ public final class DataGroup {
     var announcesCommits = false
     /// Bytes of the requests that are in the open proposal.
     var openBytes = 0
+    /// What the shares of large writes since the last entry count for; see ``gathersShares``.
+    var sharedBytes = 0
     /// Since when that proposal has waited, with no entry of this group before it.
     var heldBackSince: UInt64?
 
@@ -363,7 +365,7 @@ public final class DataGroup {
         noteShare(of: waiting, evaluation, from: began, to: noteWork(on: waiting.request, from: began))
         if evaluation.wrote {
             waiting.place = 0
-            // A share of a large request is an entry of its own.
+            // A share of a large request makes a whole entry.
             if case .unfinished = evaluation.outcome {
                 openBytes += options.batchBytes
             } else {

@@ -56,6 +56,31 @@ import Testing
         #expect((4...8).contains(group.proposals - before))
     }
 
+    @Test(arguments: [false, true]) func F01_sharesOfSeveralLargeWritesGatherUnlessSomebodyAsksForLittle(asks: Bool)
+        throws
+    {
+        if asks { insert(-1..<0) }
+        try group.settle()
+        for start in [0, 1_000] { insert(start..<start + 1_000) }
+        let before = group.proposals
+        var turns = 0
+        while try group.turn() { turns += 1 }
+        #expect(answers.suffix(2) == [1_000, 1_000])
+        let sharesOfEntry = Double(turns) / Double(group.proposals - before)
+        #expect((asks ? 1...1.5 : 2.5...4.5).contains(sharesOfEntry))
+    }
+
+    @Test func F01_aSmallWriteSendsGatheredSharesOff() throws {
+        for start in [0, 1_000] { insert(start..<start + 1_000) }
+        try group.turn()
+        #expect(group.replica.gathersShares)
+        insert(-1..<0)
+        for _ in 0..<2 { try group.turn() }
+        #expect(answers == [1])
+        try finish()
+        #expect(answers == [1, 1_000, 1_000])
+    }
+
     @Test(arguments: [1, 400], [false, true])
     func F12_aWriteToALeaderThatCommitsNothingEndsAfterItsTime(count: Int, isNewInOffice: Bool) throws {
         group.commits = false
