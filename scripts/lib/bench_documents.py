@@ -29,6 +29,9 @@ from verdict import print_verdicts
 
 BATCH = 1000
 LOADERS = 4
+# Beside another build, the two bulk loads take so many turns.
+LOAD_TURNS = 12
+FLIGHT_INDEXES = [["dep_delay"], ["month", "day"]]
 # How long one system is asked before it is the next one's turn, at first and when it counts.
 WARM_UP_SECONDS = 4
 TURN_SECONDS = 1
@@ -138,6 +141,12 @@ class CairnSide:
 
     def load(self, name, documents, indexes):
         """Seconds from the first document to the last one's acknowledgement; indexes are there from the start."""
+        with self.loading(name, documents, indexes, parts=1) as send:
+            return len(documents) / send(0)
+
+    @contextlib.contextmanager
+    def loading(self, name, documents, indexes, parts):
+        """Gives a function that sends the part of a number, and says at how many documents a second."""
         with self.connect() as client:
             client[self.database].drop_collection(name)
             if self.placement is not None:
@@ -146,7 +155,6 @@ class CairnSide:
                 client[self.database][name].create_index([(key, 1) for key in keys])
         batches = [[RawBSONDocument(bson.encode(document)) for document in documents[start:start + BATCH]]
                    for start in range(0, len(documents), BATCH)]
-        began = time.monotonic()
         with self.connect() as client:
             collection = client[self.database].get_collection(name, write_concern=WriteConcern(w="majority"))
 
@@ -154,15 +162,19 @@ class CairnSide:
                 for batch in mine:
                     collection.insert_many(batch, ordered=False)
 
-            threads = [threading.Thread(target=work, args=(batches[n::LOADERS],)) for n in range(LOADERS)]
-            for thread in threads:
-                thread.start()
-            for thread in threads:
-                thread.join()
-            took = time.monotonic() - began
+            def send(number):
+                part = batches[len(batches) * number // parts:len(batches) * (number + 1) // parts]
+                began = time.monotonic()
+                threads = [threading.Thread(target=work, args=(part[n::LOADERS],)) for n in range(LOADERS)]
+                for thread in threads:
+                    thread.start()
+                for thread in threads:
+                    thread.join()
+                return sum(map(len, part)) / (time.monotonic() - began)
+
+            yield send
             if client[self.database][name].count_documents({}) != len(documents):
                 raise RuntimeError(f"Cairn does not have all {len(documents)} {name}")
-        return took
 
     def ask(self, _, question, seconds):
         return self.rate(question, subprocess.check_output(self.asking(question, seconds), text=True))
@@ -272,16 +284,28 @@ def main():
         peers = {whole: postgres, spread: postgres}
     found, samples = {}, {}
 
-    def note(row, unit, system, *values):
+    def note(row, unit, system, *values, mean=statistics.mean):
         samples.setdefault((row, system), []).extend(values)
-        value = statistics.mean(values)
+        value = mean(values)
         found.setdefault((row, unit), {}).setdefault(system.name, []).append(value)
         print(f"round {round_number + 1}: {system.name}, {row}: {value:,.1f} {unit}", file=sys.stderr)
 
     def load(system):
-        took = system.load("flights", flights, [["dep_delay"], ["month", "day"]])
+        took = system.load("flights", flights, FLIGHT_INDEXES)
         note("bulk load, two indexes", "documents/s", system, len(flights) / took)
         system.settle()
+
+    def load_in_turns(pair):
+        rates = {side: [] for side in pair}
+        with contextlib.ExitStack() as stack:
+            senders = {side: stack.enter_context(side.loading("flights", flights, FLIGHT_INDEXES, LOAD_TURNS))
+                       for side in pair}
+            for turn in range(LOAD_TURNS):
+                for side in pair[::-1] if turn % 2 else pair:
+                    rates[side].append(senders[side](turn))
+        for side in pair:
+            note("bulk load, two indexes", "documents/s", side, *rates[side], mean=statistics.harmonic_mean)
+            side.settle()
 
     def ask(systems, number, question):
         # A machine's speed changes from one second to the next, so that they are asked in turn, for a moment each.
@@ -324,8 +348,12 @@ def main():
         for round_number in range(rounds):
             # Whoever comes second finds what the first one left to the disk, so they take turns.
             systems = systems[1:] + systems[:1]
-            for system in systems:
-                load(system)
+            if given.before:
+                for pair in peers.items():
+                    load_in_turns(pair)
+            else:
+                for system in systems:
+                    load(system)
             # Both have caches to fill after a load, and Cairn merges tables once reads have paid for that.
             for system in systems:
                 for number, question in enumerate(asked):
