@@ -185,6 +185,21 @@ struct HostileInputTests {
         }
     }
 
+    /// Names are read eight bytes at a time.
+    @Test(arguments: [[], [0x01], [0x7F], [0xC2, 0x80], [0x80], [0x81], [0xFF]] as [[UInt8]])
+    func E08_aNameIsCheckedWhereverItsBytesFall(middle: [UInt8]) {
+        let isText = middle.count != 1 || middle[0] < 0x80
+        for (before, behind) in (0..<18).flatMap({ before in (0..<18).map { (before, $0) } }) {
+            let name = [UInt8](repeating: 0x01, count: before) + middle + [UInt8](repeating: 0x61, count: behind)
+            // The bytes of the value are no text.
+            let element = [0x12] + name + [0] + [UInt8](repeating: 0xFF, count: 8)
+            let found = error(in: [UInt8(element.count + 5), 0, 0, 0] + element + [0])
+            #expect(found?.offset == (isText ? nil : 5 + before), "\(name)")
+            let endless = error(in: [UInt8(name.count + 6), 0, 0, 0, 0x0A] + name + [0])
+            #expect(endless?.code == .missingTerminator, "\(name)")
+        }
+    }
+
     @Test func E08_odditiesAreReadOrRefusedButNeverTrap() throws {
         #expect(error(in: [9, 0, 0, 0, 8, 0x61, 0, 2, 0])?.code == .invalidBool)
         // Binary of subtype 2 with a wrong inner length.

@@ -153,6 +153,16 @@ private struct Validator {
     /// Checks a name and its zero byte; returns where the value starts.
     private mutating func checkCString(at start: Int, limit: Int) -> Int? {
         var end = start
+        while end &+ 8 <= limit {
+            let bytes = unsafe base.unsafelyUnwrapped.loadUnaligned(fromByteOffset: end, as: UInt64.self)
+            let word = UInt64(littleEndian: bytes)
+            // The lowest mark is at the first byte that is zero or no ASCII; nothing before it borrows.
+            let marks = ((word &- 0x0101_0101_0101_0101) | word) & 0x8080_8080_8080_8080
+            end &+= marks.trailingZeroBitCount &>> 3
+            guard marks != 0 else { continue }
+            if byte(end) == 0 { return end &+ 1 }
+            break
+        }
         var allASCII = true
         while end < limit {
             let byte = byte(end)

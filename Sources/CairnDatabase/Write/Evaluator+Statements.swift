@@ -47,6 +47,7 @@ struct StatementRun {
         count = request.documents.count
         self.session = session
         self.record = record
+        canPause = record != nil
         repetition = Repetition(in: request.body)
         let asked = WriteBody(request.body)
         isOrdered = asked.isOrdered
@@ -80,7 +81,9 @@ struct StatementRun {
     }
 
     /// Whether somebody remembers how far a statement is, so that it need not be carried out at once.
-    var canPause: Bool { record != nil }
+    ///
+    /// Stored, since a comparison of ``record`` with nil copies it.
+    let canPause: Bool
 
     /// Goes on where an earlier evaluation of the request came to. What its statements did is in the session's record,
     /// but not what was wrong with them.
@@ -138,7 +141,7 @@ struct StatementRun {
     /// Notes that the statement at `index` was executed. What changed nothing is not remembered: it may be tried again,
     /// here or, under the same number, with another document in mind.
     mutating func executed(_ index: Int, _ result: StatementResult) {
-        guard result.n > 0 || earlierResult(index) != nil, record != nil else { return }
+        guard canPause, result.n > 0 || earlierResult(index) != nil else { return }
         let id = statementID(index)
         record?.add(id, result)
         isRecordChanged = true

@@ -77,7 +77,11 @@ struct SessionRecord: Hashable {
 
     /// Notes that a statement was executed, or how far it is.
     mutating func add(_ statement: Int32, _ result: StatementResult) {
-        results[statement] = result == StatementResult() ? nil : result
+        if !result.isUsual {
+            results[statement] = result
+        } else if !results.isEmpty {
+            results[statement] = nil
+        }
         let at = rangeIndex(statement)
         if at < executed.count, executed[at].contains(statement) { return }
         var new = statement...statement

@@ -11,6 +11,11 @@ struct StatementResult: Hashable {
     /// Of a statement about many documents that is not done: the record that it has come to.
     var after: [UInt8]?
 
+    /// Whether it is that of an insertion. Those need no entry.
+    var isUsual: Bool {
+        if n == 1, nModified == 0, case nil = upserted, case nil = image, case nil = after { true } else { false }
+    }
+
     /// Keeps a copy, for the document may be a slice of a block. A large one is most of its block.
     mutating func keep(image: Document) {
         self.image = image.byteCount < WriteShare.largeDocumentBytes ? image.compacted() : image
@@ -38,6 +43,8 @@ struct StatementResults: Hashable {
     private static let entryBytesMin = 13
 
     init() {}
+
+    var isEmpty: Bool { places.isEmpty }
 
     /// Of the encoding, without images.
     var byteCount: Int { 4 + bytes.count }

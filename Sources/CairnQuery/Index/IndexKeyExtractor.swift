@@ -234,7 +234,8 @@ public struct IndexKeyExtractor: Sendable {
 
     public func extract(from document: Document) throws(QueryError) -> Extraction {
         if let condition, try !condition.filter().matches(document) { return .none }
-        if let wildcard {
+        // The paths tell the same, and are not copied for a look.
+        if paths.isEmpty, let wildcard {
             let (keys, isMultikey) = wildcard.keys(of: document)
             return .spread(keys, isMultikey: isMultikey)
         }
