@@ -138,6 +138,15 @@ class Cluster:
             time.sleep(0.1)
         raise Late(f"no leader for every group after {seconds} s: {leaders}")
 
+    def wait_for_times(self):
+        """Waits until each node of a new cluster names the times of its writes.
+
+        A node adopts the cluster's level up to a second after another. Until then its `operationTime` is the wall
+        clock's second. A snapshot read waits for the level.
+        """
+        for number in range(1, self.size + 1):
+            self.node(number).nothing.command("find", "nothing", readConcern={"level": "snapshot"})
+
     def settle(self, seconds=30):
         """Waits until each group of a new cluster is led by the node that is to lead it. Until then leaders move."""
         meant = {group: group % self.size + 1 for group in range(7)}

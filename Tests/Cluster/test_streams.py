@@ -429,6 +429,7 @@ def recording_cluster():
         while sum(metric(cluster, "cairn_change_log_recordings")) < 21:
             in_time(time.monotonic() < deadline, "the deadline has passed")
             time.sleep(0.1)
+        cluster.wait_for_times()
         yield cluster
     finally:
         cluster.remove()
