@@ -1,3 +1,4 @@
+import Glibc
 import NIOCore
 import NIOPosix
 import Testing
@@ -51,6 +52,7 @@ import Testing
                 if isKnown, log.count < 120 {
                     // A busy machine may stall between two turns for so long that the herd would be forgotten.
                     LoopTurns.inNextTurn(of: eventLoop) {
+                        turns.overload = Overload()
                         turns.herdWatch.noteStep(from: 0, to: .max / 2, waiting: herd)
                     }
                 }
@@ -88,6 +90,56 @@ import Testing
         }
         #expect(watch.hasHerd(at: now) == isHerd)
         #expect(!watch.hasHerd(at: now + HerdWatch.memoryNanoseconds))
+    }
+
+    /// With shares of their usual length, the backlog takes 500 turns, and work that asks for the turn's end 1,500.
+    @Test(arguments: [true, false])
+    func F08_aHerdIsWorkedOffThoughTheLoopLosesItsProcessorInEachTurn(isInBacklog: Bool) async throws {
+        let observer = LoopTurns.Observer()
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1, metricsDelegate: observer)
+        let eventLoop = group.next()
+        let taken: UInt64 = try await eventLoop.flatSubmit {
+            let clock = LoopClock(eventLoop: eventLoop)
+            observer.observe(clock.turns, of: eventLoop)
+            let done = eventLoop.makePromise(of: UInt64.self)
+            var left = 1_500
+            func step() {
+                let end = NIODeadline.now() + .microseconds(100)
+                while NIODeadline.now() < end {}
+                left -= 1
+                if left == 0 { done.succeed(clock.turns.number) }
+            }
+            func loseProcessor() {
+                LoopTurns.beginHere()
+                usleep(20_000)
+                if left > 0 { LoopTurns.inNextTurn(of: eventLoop, loseProcessor) }
+            }
+            loseProcessor()
+            if isInBacklog {
+                for _ in 0..<left { clock.turns.putOff(in: .tasks, step) }
+            } else {
+                clock.forEachInTurns(Array(0..<left)) { _ in step() }
+            }
+            return done.futureResult
+        }.get()
+        #expect(taken < 250)
+        try await group.shutdownGracefully()
+    }
+
+    @Test(arguments: [(1, 0), (10, 4), (500, 12)] as [(UInt64, UInt64)])
+    func F08_sharesGrowWithLastingPausesBetweenThem(pauseMilliseconds: UInt64, shareMilliseconds: UInt64) {
+        var (overload, now) = (Overload(), UInt64(0))
+        for turn in 1...100 {
+            // The last one is a stall.
+            let began = now
+            now += turn == 100 ? 500_000_000 : pauseMilliseconds * 1_000_000
+            overload.notePause(from: began, to: now)
+        }
+        #expect(overload.share(at: now) / 1_000_000 == shareMilliseconds)
+        now += 2 * Overload.memoryNanoseconds
+        #expect(overload.share(at: now) == 0)
+        overload.notePause(from: now, to: now + 1_000_000)
+        #expect(overload.share(at: now + 1_000_000) == 0)
     }
 
     @Test func F08_aHerdsShareComesBehindTheTasksOfARequest() async throws {

@@ -21,7 +21,7 @@ sys.path.insert(0, str(ROOT / "scripts/lib"))
 from faults import fault, kinds, schedule, workload, workloads  # noqa: E402, F401
 from faults.checkers.ledger import counter_verdict, set_verdicts  # noqa: E402
 from faults.checkers.linearizability import AppendList, Counter, Register, linearizability_verdict  # noqa: E402
-from faults.checkers.whole import progress_verdict  # noqa: E402
+from faults.checkers.whole import progress_verdict, starvation_verdict  # noqa: E402
 from faults.history import FAILED, OK, UNKNOWN, Operation, Recorder, goes_on  # noqa: E402
 from faults.page import Timeline, write_page  # noqa: E402
 from faults.relay import Relay  # noqa: E402
@@ -192,6 +192,13 @@ def test_progress_is_asked_of_every_workload():
     assert progress_verdict({"a": [quick]}, 101.0, 100.0).kept is True
     assert progress_verdict({"a": [quick], "b": [slow]}, 101.0, 100.0).kept is False
     assert progress_verdict({"a": [quick]}, None, 100.0).kept is False
+
+
+def test_a_workload_starves_when_most_of_its_operations_wait_in_vain():
+    answered, refused, lost = (did("add", None, None, 0, *end) for end in ((10, OK), (0.1, UNKNOWN), (10, UNKNOWN)))
+    assert starvation_verdict({"a": [answered, refused, lost]}).kept is True
+    starved = starvation_verdict({"a": [answered] * 9, "b": [answered, lost, lost]})
+    assert (starved.kept, starved.details) == (False, ["b: 2 of 3 operations waited in vain"])
 
 
 def test_a_report_says_how_long_nobody_got_on_under_each_kind_of_fault():

@@ -41,6 +41,11 @@ final class LoopTurns {
     /// With so many steps in the backlog no more are put off: the loop is slow to read its sockets instead.
     private static let backlogMax = 100_000
     var herdWatch = HerdWatch()
+    var overload = Overload()
+    /// When the last shares ended, if they left work in ``waiting``.
+    private var sharesEnded: UInt64?
+    /// Until when the turn goes on for its shares under overload, where it is over before they begin.
+    private var extendedUntil: UInt64 = 0
     private var precedence = Precedence()
     /// Ends the wait for a short request that takes long.
     private var precedenceTimer: Scheduled<Void>?
@@ -85,12 +90,14 @@ final class LoopTurns {
     }
 
     /// How long work may keep the loop to itself at present.
-    func share(at now: UInt64) -> UInt64 { herdWatch.hasHerd(at: now) ? herdWatch.share : Self.nanosecondsMax }
+    func share(at now: UInt64) -> UInt64 {
+        max(herdWatch.hasHerd(at: now) ? herdWatch.share : Self.nanosecondsMax, overload.share(at: now))
+    }
 
     /// Whether the turn has had its share, so that what can wait has to.
     func isOver(now: UInt64) -> Bool {
         begin(now: now)
-        return now &- began > share(at: now)
+        return now &- began > share(at: now) && now > extendedUntil
     }
 
     /// Whether the turn is so long that even new requests have to wait, as when thousands of sockets are ready at once.
@@ -277,19 +284,30 @@ final class LoopTurns {
         let first = forNextTurn
         forNextTurn = []
         for work in first { work() }
+        let pauseBegan = sharesEnded.take()
         if givesWay() {
             let needed = waiting.filter { !$0.givesWay }
             waiting.removeAll { !$0.givesWay }
             for (_, work) in needed { work() }
             return
         }
+        runShares(afterPauseFrom: pauseBegan)
+    }
+
+    private func runShares(afterPauseFrom pauseBegan: UInt64?) {
+        var now = LoopClock.monotonicNanoseconds
+        if let pauseBegan { overload.notePause(from: pauseBegan, to: now) }
+        extendedUntil = now &+ overload.share(at: now)
         var count = waiting.count
         while count > 0, let (_, work) = waiting.popFirst() {
             count -= 1
             work()
-            if isOver(now: LoopClock.monotonicNanoseconds) { break }
+            now = LoopClock.monotonicNanoseconds
+            if isOver(now: now) { break }
         }
-        if !waiting.isEmpty { schedule() }
+        guard !waiting.isEmpty else { return }
+        sharesEnded = now
+        schedule()
     }
 
     /// The loop is about to look at its sockets.

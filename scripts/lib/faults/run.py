@@ -290,6 +290,8 @@ class Run:
         self.note("the clients have stopped; the checkers look at what they were told and at what is there")
         leaderless_until = self.leaderless_until()
         outcome.verdicts.append(whole.progress_verdict(outcome.histories, leaderless_until, self.mended, slowness()))
+        if self.each_once:
+            outcome.verdicts.append(whole.starvation_verdict(outcome.histories))
         budget = (SEARCH_SECONDS + SEARCH_SECONDS_EACH_MINUTE * outcome.minutes) / len(self.workloads)
         with MongoClient(cluster.uri, serverSelectionTimeoutMS=20000) as client:
             db = client[workload.DATABASE]

@@ -12,11 +12,13 @@ from pymongo.errors import OperationFailure, PyMongoError
 from faults import closing
 from faults.checkers.verdict import Verdict, judged
 from faults.cluster import Trouble
-from faults.history import OK
+from faults.history import OK, UNKNOWN, Operation
 from faults.wire import ask
 from faults.workload import DATABASE
 
 PROGRESS_SECONDS = 10
+# A node that is down refuses sooner, and may do so thousands of times.
+IN_VAIN_SECONDS = 3
 COMMAND_NOT_FOUND = 59
 # A trap of Swift's, or a crash report of its runtime's.
 CRASH = re.compile(r"Fatal error|Precondition failed|\*\*\* Signal|\*\*\* Program crashed|AddressSanitizer|stack smashing")
@@ -46,6 +48,16 @@ def progress_verdict(histories, leaderless_until, mended, slowness=1.0):
     led = max(0.0, (leaderless_until or 0.0) - mended)
     return judged("progress after the last fault", problems,
                   f"every workload went on within {longest:.1f} s, every group was led within {led:.1f} s", histories)
+
+
+def starvation_verdict(histories: dict[str, list[Operation]]) -> Verdict:
+    """No workload waited in vain for most of its operations. For runs in which no fault lasts for most of the time."""
+    problems = []
+    for name, operations in histories.items():
+        in_vain = sum(o.outcome == UNKNOWN and o.ended - o.began > IN_VAIN_SECONDS for o in operations)
+        if 2 * in_vain > len(operations):
+            problems.append(f"{name}: {in_vain} of {len(operations)} operations waited in vain")
+    return judged("no workload starves", problems, "none waited in vain for most of its operations", histories)
 
 
 def endings_verdict(cluster):
