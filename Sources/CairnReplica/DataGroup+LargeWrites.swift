@@ -81,7 +81,7 @@ extension DataGroup {
     }
 
     private static let gatheredBytesMax = 512 << 10
-    private static let gatheredSharesMax = 4
+    private static let gatheredSharesMax = 8
 
     /// To be called when the last share of a write is applied. Begins a pause if that was pieces.
     func pauseAfterPieces(of waiting: Waiting) {

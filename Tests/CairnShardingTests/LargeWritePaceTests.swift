@@ -67,7 +67,7 @@ import Testing
         while try group.turn() { turns += 1 }
         #expect(answers.suffix(2) == [1_000, 1_000])
         let sharesOfEntry = Double(turns) / Double(group.proposals - before)
-        #expect((asks ? 1...1.5 : 2.5...4.5).contains(sharesOfEntry))
+        #expect((asks ? 1...1.5 : 4.6...8.5).contains(sharesOfEntry))
     }
 
     @Test func F01_aSmallWriteSendsGatheredSharesOff() throws {
