@@ -220,7 +220,7 @@ def main():
     modes.add_argument("--quick", action="store_const", dest="mode", const="usual",
                        help="400,000 and 4 million documents, as without it: some minutes")
     modes.add_argument("--large", action="store_const", dest="mode", const="large",
-                       help="40 million documents as well: hours, and 30 GB of disk")
+                       help="40 million documents as well: half an hour or more, and 30 GB of disk")
     parser.set_defaults(mode="usual")
     given = parser.parse_args()
 
