@@ -92,7 +92,7 @@ import Testing
         #expect(!watch.hasHerd(at: now + HerdWatch.memoryNanoseconds))
     }
 
-    /// With shares of their usual length, the backlog takes 500 turns, and work that asks for the turn's end 1,500.
+    /// A share of the usual length has room for a few steps, so that the herd would take hundreds of turns.
     @Test(arguments: [true, false])
     func F08_aHerdIsWorkedOffThoughTheLoopLosesItsProcessorInEachTurn(isInBacklog: Bool) async throws {
         let observer = LoopTurns.Observer()

@@ -51,7 +51,7 @@ def progress_verdict(histories, leaderless_until, mended, slowness=1.0):
 
 
 def starvation_verdict(histories: dict[str, list[Operation]]) -> Verdict:
-    """No workload waited in vain for most of its operations. For runs in which no fault lasts for most of the time."""
+    """No workload waited in vain for most of its operations. For runs in which no fault lasts most of the time."""
     problems = []
     for name, operations in histories.items():
         in_vain = sum(o.outcome == UNKNOWN and o.ended - o.began > IN_VAIN_SECONDS for o in operations)
