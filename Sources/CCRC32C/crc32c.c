@@ -12,13 +12,49 @@ static uint32_t portable(uint32_t crc, const unsigned char *bytes, size_t length
 #if defined(__x86_64__)
 #include <nmmintrin.h>
 #include <string.h>
+#include <wmmintrin.h>
+
+enum { LANE_BYTES = 256, ROUND_BYTES = 3 * LANE_BYTES };
+
+static inline uint64_t word_at(const unsigned char *bytes) {
+    uint64_t word;
+    memcpy(&word, bytes, 8);
+    return word;
+}
+
+/// What a lane of zeros would make of a remainder: its product with x^(8 * LANE_BYTES).
+__attribute__((target("sse4.2,pclmul")))
+static inline uint64_t past_lane(uint64_t remainder) {
+    // x^(8 * LANE_BYTES - 33) modulo the polynomial, reflected. The product adds one power, and its reduction 32.
+    const __m128i factor = _mm_cvtsi64_si128(0xB9E02B86);
+    return _mm_crc32_u64(0, _mm_cvtsi128_si64(_mm_clmulepi64_si128(_mm_cvtsi64_si128(remainder), factor, 0)));
+}
+
+/// The instruction takes three cycles and can begin in each, so three lanes cost little more than one.
+__attribute__((target("sse4.2,pclmul")))
+static uint64_t in_lanes(uint64_t crc, const unsigned char *bytes, size_t rounds) {
+    for (; rounds > 0; rounds--, bytes += ROUND_BYTES) {
+        uint64_t first = 0, second = 0, third = 0;
+        for (size_t at = 0; at < LANE_BYTES; at += 8) {
+            first = _mm_crc32_u64(first, word_at(bytes + at));
+            second = _mm_crc32_u64(second, word_at(bytes + LANE_BYTES + at));
+            third = _mm_crc32_u64(third, word_at(bytes + 2 * LANE_BYTES + at));
+        }
+        crc = past_lane(past_lane(past_lane(crc) ^ first) ^ second) ^ third;
+    }
+    return crc;
+}
+
 __attribute__((target("sse4.2")))
 static uint32_t accelerated(uint32_t crc, const unsigned char *bytes, size_t length) {
     uint64_t wide = crc;
+    if (length >= ROUND_BYTES && __builtin_cpu_supports("pclmul")) {
+        wide = in_lanes(wide, bytes, length / ROUND_BYTES);
+        bytes += length - length % ROUND_BYTES;
+        length %= ROUND_BYTES;
+    }
     while (length >= 8) {
-        uint64_t word;
-        memcpy(&word, bytes, 8);
-        wide = _mm_crc32_u64(wide, word);
+        wide = _mm_crc32_u64(wide, word_at(bytes));
         bytes += 8;
         length -= 8;
     }

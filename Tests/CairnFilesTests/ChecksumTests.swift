@@ -12,6 +12,17 @@ import Testing
         #expect(CRC32C.checksum([] as [UInt8]) == 0)
     }
 
+    /// Long inputs are taken in several lanes.
+    @Test(arguments: [0, 3]) func crc32cOfEachLengthIsThatOfOneByteAfterTheOther(start: Int) {
+        var random = SeededGenerator(seed: 10)
+        let bytes = random.bytes(5_000)
+        var expected: UInt32 = 7
+        for end in start..<bytes.count {
+            expected = CRC32C.checksum(bytes[end...end], extending: expected)
+            #expect(CRC32C.checksum(bytes[start...end], extending: 7) == expected)
+        }
+    }
+
     @Test func crc32cOfPartsIsThatOfTheWhole() {
         var random = SeededGenerator(seed: 11)
         let bytes = random.bytes(1000)
