@@ -33,6 +33,15 @@ import Testing
 
     @Test func F09_thePausesEndWithTheShortAnswersOrWhenTheLongOneIsOld() {
         #expect(pauses(ofPieces: 10_000, shortAnswers: 1) == PiecePace.bystanderNanoseconds)
-        #expect(pauses(ofPieces: 100_000, shortAnswers: .max) == PiecePace.patienceNanoseconds)
+        #expect(pauses(ofPieces: 200_000, shortAnswers: .max) <= PiecePace.patienceNanoseconds)
+    }
+
+    @Test(arguments: [(5, 1_000_000), (10, 500_000), (14, 100_000), (15, 0)] as [(UInt64, UInt64)])
+    func F09_anAnswerGetsFasterAsItGetsOld(seconds: UInt64, nanosecondsOfPiece: UInt64) {
+        var pace = PiecePace()
+        let now = Self.start + seconds * 1_000_000_000
+        pace.noteShortAnswer(at: now)
+        let pauses = (0..<1_000).map { _ in pace.pause(forAnswerOf: Self.start, now: now) }
+        #expect(pauses[999] - pauses[998] == nanosecondsOfPiece)
     }
 }

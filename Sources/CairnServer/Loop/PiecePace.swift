@@ -10,7 +10,9 @@ struct PiecePace {
     /// For so long after a short answer the next one is expected.
     static let bystanderNanoseconds: UInt64 = 100_000_000
     /// An answer of this age goes at full speed: its request has a deadline.
-    static let patienceNanoseconds: UInt64 = 5_000_000_000
+    static let patienceNanoseconds: UInt64 = 15_000_000_000
+    /// For so long before, its pauses shrink. A herd's answers are of one age, and would all break loose at once.
+    static let hurryNanoseconds: UInt64 = 10_000_000_000
 
     private var bystanderUntil: UInt64 = 0
     /// When the pieces so far would have left at the rate.
@@ -23,7 +25,8 @@ struct PiecePace {
     /// - Parameter readyAt: when the answer was there to be sent.
     mutating func pause(forAnswerOf readyAt: UInt64, now: UInt64) -> UInt64 {
         guard now < bystanderUntil, now < readyAt + Self.patienceNanoseconds else { return 0 }
-        paidAt = max(paidAt, now) + Self.pieceNanoseconds
+        let left = min(readyAt + Self.patienceNanoseconds - now, Self.hurryNanoseconds)
+        paidAt = max(paidAt, now) + Self.pieceNanoseconds * left / Self.hurryNanoseconds
         return paidAt - min(paidAt, now + Self.burst * Self.pieceNanoseconds)
     }
 }
