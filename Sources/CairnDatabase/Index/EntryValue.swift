@@ -19,13 +19,13 @@ enum EntryValue {
         case double = 5
 
         /// - Parameter value: as the document has it.
-        init(of value: Value, in collation: Collation?) {
+        init(of value: Value, in collation: @autoclosure () -> Collation?) {
             switch value {
             case .int32: self = .int32
             case .int64: self = .int64
             // Of zeros and of what is no number there are several, and the key has one.
             case .double(let number): self = (number == 0 && number.sign == .minus) || number.isNaN ? .untold : .double
-            case .string: self = collation == nil ? .itself : .untold
+            case .string: self = collation() == nil ? .itself : .untold
             case .null, .bool, .objectID, .date, .timestamp, .binary, .minKey, .maxKey: self = .itself
             default: self = .untold
             }
@@ -59,10 +59,10 @@ enum EntryValue {
         var tellsAny = form != .untold
         var isInOrder = true
         var last = 0
-        for (number, field) in fields.enumerated() {
+        for number in fields.indices {
             var form = Form.untold
-            if let position = field.position {
-                if number != index.extractor.hashedField { form = Form(of: field.value, in: index.collation) }
+            if let position = fields[number].position {
+                if number != index.extractor.hashedField { form = Form(of: fields[number].value, in: index.collation) }
                 isInOrder = isInOrder && position >= last
                 last = position
             } else if number != index.extractor.hashedField, index.routes[number].count == 1 {

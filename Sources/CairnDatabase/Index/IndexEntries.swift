@@ -23,7 +23,7 @@ extension IndexState {
         case .none: return false
         case .plain(let fields):
             let key = try key(record: record, bytesMax: bytesMax) { key in
-                for (number, field) in fields.enumerated() { append(field.value, field: number, to: &key) }
+                for number in fields.indices { append(fields[number].value, field: number, to: &key) }
             }
             let tells = key.count <= StoredValue.bytesMax
             let value = tells ? EntryValue.make(self, id: document["_id"] ?? .null, fields: fields) : []

@@ -20,11 +20,16 @@ final class TipTable {
     private final class Leaf {
         var entries: [Entry]
         init(_ entries: [Entry]) { self.entries = entries }
+
+        @inline(__always)
+        func begins(after key: ArraySlice<UInt8>) -> Bool { ByteOrder.compare(entries[0].key, key) > 0 }
     }
 
     private static let leafEntriesMax = 128
 
     private var leaves: [Leaf] = [Leaf([])]
+    /// The leaf of the last insertion. The keys of a bulk write mostly follow each other.
+    private var finger = 0
     /// Entries of indexes that are in no leaf yet, in the order in which they were written.
     private var unsorted: [Entry] = []
     /// Counts changes, so that a cursor that outlived one is caught.
@@ -56,6 +61,7 @@ final class TipTable {
 
     private func insert(_ entry: Entry) {
         let at = leafIndex(for: entry.key[...])
+        finger = at
         let leaf = leaves[at]
         let (index, found) = Self.position(of: entry.key[...], in: leaf.entries)
         if found {
@@ -76,9 +82,15 @@ final class TipTable {
     private func leafIndex(for key: ArraySlice<UInt8>) -> Int {
         var low = 0
         var high = leaves.count
+        if finger > 0, leaves[finger].begins(after: key) {
+            high = finger
+        } else {
+            if finger + 1 == high || leaves[finger + 1].begins(after: key) { return finger }
+            low = finger + 1
+        }
         while high - low > 1 {
             let middle = (low &+ high) >> 1
-            if ByteOrder.compare(leaves[middle].entries[0].key, key) <= 0 { low = middle } else { high = middle }
+            if leaves[middle].begins(after: key) { high = middle } else { low = middle }
         }
         return low
     }
@@ -87,6 +99,7 @@ final class TipTable {
     private static func position(of key: ArraySlice<UInt8>, in entries: [Entry]) -> (index: Int, found: Bool) {
         var low = 0
         var high = entries.count
+        if high > 0, ByteOrder.compare(entries[high - 1].key, key) < 0 { return (high, false) }
         while low < high {
             let middle = (low &+ high) >> 1
             let order = ByteOrder.compare(entries[middle].key, key)

@@ -234,11 +234,7 @@ public struct IndexKeyExtractor: Sendable {
 
     public func extract(from document: Document) throws(QueryError) -> Extraction {
         if let condition, try !condition.filter().matches(document) { return .none }
-        // The paths tell the same, and are not copied for a look.
-        if paths.isEmpty, let wildcard {
-            let (keys, isMultikey) = wildcard.keys(of: document)
-            return .spread(keys, isMultikey: isMultikey)
-        }
+        if paths.isEmpty, let followed = followWildcard(in: document) { return followed }
         var fields: [Field] = []
         fields.reserveCapacity(paths.count)
         var isAnyThere = false
@@ -261,6 +257,13 @@ public struct IndexKeyExtractor: Sendable {
             }
         }
         return isSparse && !isAnyThere ? .none : .plain(fields)
+    }
+
+    /// Inlined, it would have every index copy ``wildcard`` for each document.
+    @inline(never)
+    private func followWildcard(in document: Document) -> Extraction? {
+        guard let (keys, isMultikey) = wildcard?.keys(of: document) else { return nil }
+        return .spread(keys, isMultikey: isMultikey)
     }
 }
 
