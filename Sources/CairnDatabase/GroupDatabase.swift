@@ -143,7 +143,7 @@ public final class GroupDatabase {
             appliedTerm = term
             totalsTrust = trust
             if decoded.touchesCatalog {
-                try catalog.apply(noted, at: decoded.version, descriptors: unpacked?.descriptors ?? [])
+                try catalog.apply(noted, at: decoded.version, descriptors: decoded.descriptors)
             }
         } catch {
             note(error)
@@ -249,6 +249,7 @@ public final class GroupDatabase {
 
     /// To be called about once a second: frees what is older than the history, also where nothing is written any more.
     package func reclaimSpace(_ context: EvaluationContext) {
+        evaluator?.recent.trim()
         guard let version = horizon.look(applied: engine.lastVersion, context) else { return }
         engine.setHistoryHorizon(version)
         engine.reclaimSpace()
@@ -268,7 +269,7 @@ public final class GroupDatabase {
         clock.advance(to: catalog.ceiling)
         termsBegun += 1
         evaluator = Evaluator(
-            term: term, engine: engine, catalog: catalog, clock: clock, options: options,
+            term: term, number: termsBegun, engine: engine, catalog: catalog, clock: clock, options: options,
             totals: TotalsLedger(era: totalsTrust.era ?? term, number: termsBegun),
             transactions: TransactionTable(
                 over: engine, inheriting: staged, seed: options.cursorSeed ^ (term << 40) ^ (termsBegun << 32),
@@ -400,11 +401,15 @@ public final class GroupDatabase {
         // Work on one document has a bound of steps. A search has none, and others would wait for it.
         known.holdsRoom =
             if case .statement(let need) = purpose { need.work != nil && evaluator.holdsRoom } else { false }
+        let since =
+            transaction.map { $0.recent.mark(at: $0.position) }
+            ?? evaluator.recent.keepAll(after: evaluator.appliedPosition)
+        let hasLongSearch = known.found[known.run?.next ?? 0]?.isLong == true
         let preparation = WritePreparation(
             engine: engine, overlay: transaction?.lend(),
             collection: (transaction == nil ? evaluator.catalog : catalog)[request.collection], request: request,
             context: evaluator.queryContext(context, of: request.body),
-            since: transaction?.position ?? evaluator.appliedPosition,
+            since: since, recent: hasLongSearch && transaction == nil ? evaluator.recent : nil,
             options: options, purpose: purpose, known: known)
         return Evaluation(.deferred(DeferredRead(.preparation(preparation), isLong: purpose.isLong)))
     }

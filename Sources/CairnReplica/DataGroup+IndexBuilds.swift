@@ -3,7 +3,7 @@ import CairnDatabase
 
 // An index is filled by the router that was told to make it, step by step. When that router dies, the leader of each
 // group goes on: the index is in the catalog, clients see it, and writes maintain it already, so it must be finished.
-// Both may build for a while; a step that is done twice writes nothing twice.
+// Both may build for a while; a step that is done twice changes nothing.
 extension DataGroup {
     /// The indexes that nobody seems to fill, and the one that is being filled.
     struct IndexBuilds {

@@ -79,13 +79,24 @@ import Testing
         let payload = try #require(group.log.last).payload[...]
         for database in [group.database, follower.database] {
             let unpacked = database.unpacking(of: payload, term: 1)?()
-            #expect(unpacked?.descriptors.count == 3)
+            #expect((unpacked == nil) == database.isLeading, "a leader has them")
+            #expect((unpacked?.payload ?? database.ownProposal(payload, term: 1))?.descriptors.count == 3)
             try database.apply(index: UInt64(group.log.count), term: 1, payload: payload, unpacked: unpacked)
             #expect(database.descriptor(of: TestGroup.collection) == descriptor)
             database.checkInvariants()
         }
         try follower.reopen()
         #expect(follower.database.descriptor(of: TestGroup.collection) == descriptor)
+    }
+
+    @Test func F04_anotherThreadEncodesALongDescriptor() throws {
+        var descriptor = group.descriptor
+        descriptor.epoch += 1
+        descriptor.options = ["validator": ["n": .binary(Binary([UInt8](repeating: 1, count: 1 << 20)))]]
+        #expect(try evaluate(GroupRequest(installing: descriptor)).deferrals == 1)
+        group.propose()
+        try group.applyAll()
+        #expect(group.database.descriptor(of: TestGroup.collection) == descriptor)
     }
 
     @Test func whatWouldComeOutDifferentlyEachTimeIsWorkedOutOnce() throws {

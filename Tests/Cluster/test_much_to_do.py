@@ -688,6 +688,18 @@ def table_bytes(beside):
     return sum(sizes.values())
 
 
+@pytest.mark.parametrize("kept", [0, 10])
+def test_F06_changes_of_schema_after_a_purge(beside, db, kept):
+    count = size(20_000, 3_000_000)
+    fill(db.documents, count + kept)
+    assert db.documents.delete_many({"_id": {"$lt": count}}).deleted_count == count
+    with beside.bystander(f"an index and a validator for {kept} documents behind {count} deleted ones"):
+        db.documents.create_index("n", unique=True)
+        db.command("collMod", "documents", validator={"v": 0})
+    assert db.documents.count_documents({"n": {"$gte": 0}}, hint="n_1") == kept
+    assert db.documents.estimated_document_count() == kept
+
+
 @pytest.mark.skipif(not FULL, reason="waits for minutes; test_disks.py has a small drop")
 def test_F06_a_dropped_collection_gives_its_room_back(beside, db):
     count, noise = 20_000, random.Random(6).randbytes(100_000)
@@ -892,6 +904,35 @@ def test_F10_an_array_of_8_mb_to_which_all_append(beside, db):
         at_once(clients, lambda _: [
             db.lists.update_one({"_id": 1}, {"$push": {"values": "z" * 1_000}}) for _ in range(turns)])
     assert len(db.lists.find_one()["values"]) == 8_000 + clients * turns
+
+
+def test_F10_a_counter_that_no_index_finds(beside, db):
+    count, clients, turns = size(30_000, 1_000_000), 8, 5
+    fill(db.documents, count)
+    with beside.bystander(f"{clients} clients that look for one counter among {count} documents"):
+        at_once(clients, lambda _: [
+            db.documents.update_one({"n": count - 1}, {"$inc": {"v": 1}}) for _ in range(turns)])
+    assert db.documents.find_one({"_id": count - 1})["v"] == clients * turns
+
+
+def test_F11_writes_that_no_index_helps_beside_a_load(beside, db):
+    count, documents, is_over = size(100_000, 2_500_000), db.documents, threading.Event()
+    fill(documents, count)
+
+    def load():
+        while not is_over.is_set():
+            documents.insert_many([{} for _ in range(3_000)])
+
+    with beside.bystander(f"writes that search {count} documents during a load"), ThreadPoolExecutor(1) as pool:
+        loading = pool.submit(load)
+        try:
+            at_once(3, lambda _: documents.update_one({"n": -1}, {"$inc": {"v": 1}}, upsert=True))
+            assert documents.delete_one({"n": count - 1}).deleted_count == 1
+            assert documents.find_one_and_delete({"v": 0}, sort=[("n", -1)])["n"] == count - 2
+        finally:
+            is_over.set()
+        loading.result()
+    assert [document["v"] for document in documents.find({"n": -1})] == [3]
 
 
 def test_F11_heavy_questions(beside, db):
@@ -1127,6 +1168,26 @@ def test_F01_a_long_insertion_whose_leader_is_killed_between_its_parts_happens_o
             beside.cluster.wait_for_leaders()
     assert documents.count_documents({"_id": {"$gte": 0}}) == 100_000
     in_time(stored < 100_000, "the insertion was over before the kill")
+
+
+def test_F01_bulk_writes_that_share_entries_happen_once_though_their_leader_is_killed(beside, db):
+    writers, count = 4, STATEMENTS // 2
+    fill(db.documents, count)
+    home = int(beside.client.config.databases.find_one({"_id": "much"})["primary"][1:])
+    victim = beside.cluster.wait_for_leaders()[home]
+    beside.is_settled = False
+    statements = [UpdateOne({"_id": n}, {"$inc": {"v": 1}}) for n in range(count)]
+    # Shares gather only while nobody asks for little, and a pipeline does not count as that.
+    time.sleep(0.6)
+    with ThreadPoolExecutor(writers) as pool:
+        writes = [pool.submit(db.documents.bulk_write, statements) for _ in range(writers)]
+        while not db.documents.count_documents({"_id": 0, "v": {"$gt": 1}}) and not writes[0].done():
+            time.sleep(0.01)
+        beside.cluster.run("kill", victim)
+        assert [write.result().matched_count for write in writes] == [count] * writers
+    assert db.documents.distinct("v") == [writers]
+    beside.cluster.run("start", victim)
+    beside.cluster.wait_for_leaders()
 
 
 def test_F01_a_bulk_write_whose_leader_is_killed_happens_once(beside, db):

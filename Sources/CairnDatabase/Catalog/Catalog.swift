@@ -76,16 +76,6 @@ struct Catalog {
         return found
     }
 
-    /// Whether a batch stores a descriptor of at least so many bytes.
-    static func hasDescriptor(in batch: WriteBatch, ofAtLeast byteCount: Int) -> Bool {
-        var isFound = false
-        // swift-format-ignore: ReplaceForEachWithForLoop
-        batch.forEach { operation in
-            if case .put(let key, let value) = operation, value.count >= byteCount, isDescriptor(key) { isFound = true }
-        }
-        return isFound
-    }
-
     private static func isDescriptor(_ key: ArraySlice<UInt8>) -> Bool {
         if SystemKey.contains(key), case .descriptor = SystemKey(key) { true } else { false }
     }

@@ -120,6 +120,33 @@ extension ReadView {
         return try CappedOrder.State(decoding: value)
     }
 
+    /// Goes through a part of the order until `body` returns false.
+    func walkCappedOrder(
+        _ collection: CollectionID, _ sequences: Range<UInt64>, passedMax: Int? = nil,
+        _ body: (UInt64, CappedOrder.Entry) throws -> Bool
+    ) throws {
+        guard !sequences.isEmpty else { return }
+        let cursor = try range(
+            lower: CappedOrder.orderKey(collection, sequences.lowerBound)[...],
+            upper: CappedOrder.orderKey(collection, sequences.upperBound)[...], passedMax: passedMax)
+        while try cursor.next(),
+            try body(CappedOrder.sequence(ofOrder: cursor.key), CappedOrder.Entry(decoding: cursor.value))
+        {}
+    }
+
+    /// The next sequences that have a document, and the range in which no others have one.
+    func cappedSequences(
+        _ collection: CollectionID, from first: UInt64, countMax: Int
+    ) throws -> (found: [UInt64], among: Range<UInt64>) {
+        var (found, end) = ([UInt64](), max(first, try cappedState(collection).next))
+        try walkCappedOrder(collection, first..<end) { sequence, _ in
+            found.append(sequence)
+            if found.count == countMax { end = sequence + 1 }
+            return found.count < countMax
+        }
+        return (found, first..<end)
+    }
+
     /// The sequence of a document.
     ///
     /// - Throws: ``DatabaseError`` with code `corruption` when the document has none.

@@ -53,6 +53,8 @@ final class ReadLimit {
 
     /// Each takes about a step.
     static let passedAtOnce = 512
+    /// So many take less than a millisecond.
+    static let passedOnLoopMax = 8 * passedAtOnce
 
     /// What it takes to find a document or an index entry.
     private static let stepsOfDocument = 4

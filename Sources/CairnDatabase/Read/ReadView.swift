@@ -30,6 +30,12 @@ struct ReadView {
         return found
     }
 
+    /// Whether a key is known to be there without a look at the disk.
+    func hasInMemory(_ key: ArraySlice<UInt8>) throws -> Bool {
+        if let layers, let found = layers.lookup(key) { return found != nil }
+        return if case .value(_?) = try engine.getCached(key, at: version) { true } else { false }
+    }
+
     /// The keys from `lower` up to, and without, `upper`, in order or in reverse.
     ///
     /// - Parameter passedMax: with more entries of the engine between two keys, the cursor throws
@@ -66,6 +72,13 @@ struct ReadView {
     func isEmpty(prefix: [UInt8]) throws -> Bool {
         guard let upper = ByteOrder.successor(ofPrefix: prefix) else { return true }
         return try !range(lower: prefix[...], upper: upper[...]).next()
+    }
+
+    /// Whether a collection is soon found to have no documents; false where it begins with very many deleted ones.
+    func isPlainlyEmpty(_ collection: CollectionID) throws -> Bool {
+        let (lower, upper) = (KeySpace.prefix(collection, .records), KeySpace.prefix(collection, IndexID(1)))
+        let cursor = try range(lower: lower[...], upper: upper[...], passedMax: ReadLimit.passedOnLoopMax)
+        do { return try !cursor.next() } catch is RangeCursor.PassedTooMany { return false }
     }
 }
 

@@ -6,13 +6,15 @@ package struct UnpackedEntry: Sendable {
     let sorted: SortedBatch?
     /// Those of its writes that the database itself takes notice of.
     let noted: WriteBatch
-    /// Empty when one does not decode, which is reported when the entry is applied.
-    let descriptors: [CollectionDescriptor]
 
     /// - Parameter ahead: its batch, if that is sorted already.
     init(_ payload: ProposalPayload, sortsAbove writesMax: Int, ahead: SortedBatch? = nil) {
+        var payload = payload
+        if payload.touchesCatalog, payload.descriptors.isEmpty {
+            // One that does not decode is reported when the entry is applied.
+            payload.descriptors = (try? Catalog.descriptors(in: payload.batch)) ?? []
+        }
         self.payload = payload
-        descriptors = payload.touchesCatalog ? (try? Catalog.descriptors(in: payload.batch)) ?? [] : []
         guard payload.batch.count > writesMax else {
             (sorted, noted) = (nil, payload.batch)
             return
@@ -41,11 +43,7 @@ extension GroupDatabase {
     package func unpacking(of bytes: ArraySlice<UInt8>, term: UInt64) -> (@Sendable () -> UnpackedEntry?)? {
         guard ProposalPayload.batchByteCount(of: bytes) >= options.bytesCopiedAtOnce else { return nil }
         let (own, writesMax) = (ownProposal(bytes, term: term), options.writesAppliedAtOnce)
-        if let own, own.batch.count <= writesMax,
-            !own.touchesCatalog || !Catalog.hasDescriptor(in: own.batch, ofAtLeast: options.bytesCopiedAtOnce)
-        {
-            return nil
-        }
+        if let own, own.batch.count <= writesMax { return nil }
         if let own, let sorting = evaluator?.proposals.sorting(at: own.version) { return { sorting.outcome() } }
         return { [engine] in
             let payload = own ?? (try? ProposalPayload(decoding: bytes, filler: engine.appendPieces))

@@ -17,6 +17,8 @@ struct ProposalPayload {
     var ceiling: Version
     var touchesCatalog: Bool
     var batch: WriteBatch
+    /// Those that the batch stores, in its order, where they are decoded already. No part of the encoding.
+    var descriptors: [CollectionDescriptor] = []
 
     static let headerBytes = 17
     /// Smaller batches go raw. The log is written in whole blocks, and a group's entries are that small while its

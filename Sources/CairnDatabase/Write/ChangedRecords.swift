@@ -5,7 +5,7 @@ import CairnBSON
 /// Each statement is compared with them, and adds its own. They are gathered, sorted and read once for all.
 final class ChangedRecords {
     private let prefix: [UInt8]
-    private let since: TipPosition
+    private let since: RecentRecords.Mark
     /// ``RecentRecords/notedCount`` when they were last brought up to date.
     private var notedCount: Int
     private(set) var keys: Set<[UInt8]>
@@ -16,16 +16,16 @@ final class ChangedRecords {
     private static let keptBytesMax = 4 << 10
 
     /// Nil when they are not known, or many.
-    init?(in prefix: [UInt8], after since: TipPosition, of recent: RecentRecords) {
-        guard let keys = recent.changed(in: prefix, after: since) else { return nil }
+    init?(in prefix: [UInt8], after since: RecentRecords.Mark, of recent: RecentRecords, countMax: Int) {
+        guard let keys = recent.changed(in: prefix, after: since, countMax: countMax) else { return nil }
         (self.prefix, self.since, self.keys, notedCount) = (prefix, since, keys, recent.notedCount)
     }
 
     /// Takes in what was written meanwhile.
     ///
     /// - Returns: false when they have to be gathered anew.
-    func renew(in prefix: [UInt8], after since: TipPosition, of recent: RecentRecords) -> Bool {
-        guard prefix == self.prefix, since == self.since, recent.knowsAll(after: since),
+    func renew(in prefix: [UInt8], after since: RecentRecords.Mark, of recent: RecentRecords) -> Bool {
+        guard prefix == self.prefix, since === self.since, recent.knowsAll(after: since),
             let written = recent.last(recent.notedCount - notedCount)
         else { return false }
         notedCount = recent.notedCount

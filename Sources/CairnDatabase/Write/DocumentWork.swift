@@ -6,7 +6,7 @@ import CairnQuery
 struct DocumentWork: Sendable {
     enum Kind: Sendable {
         case match, change, upsert, validation, survey, entries, uniqueness, duplicate, evictions, record, compression
-        case image, projection, filter, sort, fetch, key
+        case image, projection, filter, sort, fetch, key, descriptor, order
     }
 
     struct Done: Sendable {

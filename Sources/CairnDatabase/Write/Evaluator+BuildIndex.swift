@@ -5,7 +5,7 @@ import CairnStorage
 extension Evaluator {
     /// Reads some documents and writes the entries that they lack in an index which writes maintain already.
     ///
-    /// Steps may be repeated and may be split between leaders: an entry that is there is not written again, and the
+    /// Steps may be repeated and may be split between leaders: an entry that is written again stays the same. The
     /// place to go on comes back with the answer, which is given only when what it rests on has committed.
     func buildIndex(
         _ request: GroupRequest, _ collection: CollectionState, _ context: EvaluationContext
@@ -19,7 +19,7 @@ extension Evaluator {
         // Documents that earlier rules told apart stay; only new ones are refused.
         let isChecked = index.descriptor.isUnique && !index.descriptor.isInternal
 
-        let step = try IndexBuildStep(request, of: collection, in: view)
+        let step = try prepared?.indexStep?.renewed(in: view) ?? IndexBuildStep(request, of: collection, in: view)
         var (records, next) = (step.records, step.next)
 
         // A step is one statement: what collides is found before anything is written. Documents of the step itself may
@@ -67,7 +67,8 @@ extension Evaluator {
                             entry.key, of: record.document, namespace: collection.descriptor.namespace)
                     }
                 }
-                if try view.get(entry.key[...]) == nil { added.written.append(entry) }
+                // Entries lie all over the index. To write one again costs less than to ask the disk for it.
+                if try !view.hasInMemory(entry.key[...]) { added.written.append(entry) }
             }
         }
         try write(added, in: collection)

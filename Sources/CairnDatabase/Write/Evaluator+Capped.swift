@@ -49,23 +49,19 @@ extension Evaluator {
             state.bytes > UInt64(limits.bytes) || limits.documents.map { state.count > UInt64($0) } ?? false
         }
         if isOver(state) {
-            let lower = CappedOrder.orderKey(collection.id, state.first)
-            let upper = CappedOrder.orderKey(collection.id, state.next)
-            let cursor = try view.range(lower: lower[...], upper: upper[...])
             var bytesLeft = Self.evictedBytesMax
-            while isOver(state), insertion.evicted.count < Self.evictionsMax, bytesLeft > 0, try cursor.next() {
-                let entry = try CappedOrder.Entry(decoding: cursor.value)
+            try walkOrder(state.first..<state.next, of: collection.id, for: statement) { sequence, entry in
                 let record = entry.recordKey(collection.id)
                 var old: Document?
                 if !collection.indexes.isEmpty || isRecorded(collection) {
                     old = try view.get(record[...]).map { Document(trusted: $0) }
                     bytesLeft -= Int(entry.size)
                 }
-                let sequence = CappedOrder.sequence(ofOrder: cursor.key)
                 insertion.evicted.append((sequence, record, Int(entry.size), old))
                 state.first = sequence + 1
                 state.count -= 1
                 state.bytes -= UInt64(entry.size)
+                return isOver(state) && insertion.evicted.count < Self.evictionsMax && bytesLeft > 0
             }
         }
         insertion.state = state
@@ -74,6 +70,34 @@ extension Evaluator {
             insertion.spare(from: count)
         }
         return insertion
+    }
+
+    /// Goes through a part of the order until `body` returns false.
+    ///
+    /// - Throws: ``Unprepared`` where clients have deleted so much that another thread has to find what is left.
+    private func walkOrder(
+        _ sequences: Range<UInt64>, of id: CollectionID, for statement: Int,
+        _ body: (UInt64, CappedOrder.Entry) throws -> Bool
+    ) throws {
+        var rest = sequences
+        do {
+            return try view.walkCappedOrder(id, rest, passedMax: ReadLimit.passedOnLoopMax) { sequence, entry in
+                rest = sequence + 1..<rest.upperBound
+                return try body(sequence, entry)
+            }
+        } catch is RangeCursor.PassedTooMany {}
+        // No sequence is given out twice, so one that applied state has deleted stays so.
+        let survey = try work(.order, on: Document(), of: statement, isLong: true) { [engine, rest] in
+            try ReadView(engine: engine, version: nil)
+                .cappedSequences(id, from: rest.lowerBound, countMax: Self.evictionsMax)
+        } holds: {
+            $0.among.lowerBound <= rest.lowerBound && rest.lowerBound <= $0.among.upperBound
+        }
+        for sequence in survey.found where rest.contains(sequence) {
+            guard let value = try view.get(CappedOrder.orderKey(id, sequence)[...]) else { continue }
+            guard try body(sequence, CappedOrder.Entry(decoding: value)) else { return }
+        }
+        try view.walkCappedOrder(id, rest.clamped(to: survey.among.upperBound..<UInt64.max), body)
     }
 
     /// Has another thread work out the entries of those that make room.

@@ -42,8 +42,11 @@ extension Evaluator {
             }
         }
 
+        let isLong = request.body.byteCount >= WriteShare.largeDocumentBytes
+        let document = try work(.descriptor, on: request.body, of: 0, isLong: isLong) { new.document }
         try endTransactions(in: new.id, context)
-        let isEmpty = try old == nil || view.isEmpty(prefix: KeySpace.prefix(new.id, .records))
+        // In doubt, new indexes are filled and the documents counted again.
+        let isEmpty = try old == nil || view.isPlainlyEmpty(new.id)
         for index in oldIndexes where !kept.contains(index.id) {
             try putSystem(.indexFlags(new.id, index.id), nil)
             let from = KeySpace.prefix(new.id, index.id)
@@ -52,7 +55,7 @@ extension Evaluator {
         for index in new.indexes where !known.contains(index.id) {
             try putSystem(.indexFlags(new.id, index.id), [(isEmpty ? IndexFlags.ready : []).rawValue])
         }
-        try putSystem(new)
+        try putSystem(descriptor: document)
         // Documents in slots that are another group's now are not this group's any more, though they may still be here.
         if old == nil || old!.owned != state.owned { resetTotals(of: new.id, areKnown: isEmpty) }
         return InstallBody.reply(epoch: new.epoch)

@@ -221,7 +221,8 @@ extension Evaluator {
             switch try confirm(found, filter, sort, in: collection) {
             case .match(let key, let document): return (key, document)
             case .nothing: return nil
-            case .unknown: if prepared!.rounds < WritePreparation.roundsMax { throw TooManySteps() }
+            case .unknown where statement > prepared?.preparedFrom ?? 0: throw TooManySteps()
+            case .unknown: try requireShortSearch(after: found, in: collection)
             }
         }
         let view = view
@@ -238,6 +239,8 @@ extension Evaluator {
         if let record {
             plan = Plan(access: .records([collection.recordKey(id: record)]), providesSort: true)
         } else {
+            // The rounds were those of an earlier statement, and say nothing about this one's search.
+            if prepared?.isWhole == true, statement > prepared?.preparedFrom ?? 0 { throw TooManySteps() }
             plan = try Planner(collection: collection, view: view, collation: collation)
                 .plan(filter, sort: sort, limit: 1, hint: hint)
         }

@@ -44,7 +44,7 @@ final class Evaluator {
     private(set) var transaction: OpenTransaction?
     private var collectionOfTransaction: CollectionState?
     /// What brings searches in applied state up to date.
-    var recent = RecentRecords()
+    var recent: RecentRecords
     /// Those of them that the evaluation at hand compares its statements with.
     var changedSinceSearch: ChangedRecords?
     /// What spares the checks of unique indexes long walks.
@@ -58,10 +58,12 @@ final class Evaluator {
     /// For upserts that name no `_id`.
     var objectIDs: ObjectIDGenerator
 
+    /// - Parameter number: counts the evaluators of this replica; a term may have several.
     init(
-        term: UInt64, engine: Engine, catalog: Catalog, clock: VersionClock, options: GroupDatabaseOptions,
-        totals: TotalsLedger, transactions: TransactionTable, largeTables: LargeTables
+        term: UInt64, number: UInt64, engine: Engine, catalog: Catalog, clock: VersionClock,
+        options: GroupDatabaseOptions, totals: TotalsLedger, transactions: TransactionTable, largeTables: LargeTables
     ) {
+        recent = RecentRecords(tip: number)
         self.largeTables = largeTables
         self.transactions = transactions
         self.totals = totals
@@ -279,11 +281,12 @@ final class Evaluator {
         write(system: key, value)
     }
 
-    /// The same for a descriptor, whose bytes need no check, and are shared with the tip's catalog.
-    func putSystem(_ descriptor: CollectionDescriptor) throws {
-        let document = descriptor.document
-        try catalog.adopt(try CollectionDescriptor(document), at: clock.last)
+    /// The same for a descriptor, whose bytes need no check, and are shared with this replica's catalogs.
+    func putSystem(descriptor document: Document) throws {
+        let descriptor = try CollectionDescriptor(document)
+        try catalog.adopt(descriptor, at: clock.last)
         write(system: .descriptor(descriptor.id), document.bytes)
+        proposals.descriptors.append(descriptor)
     }
 
     private func write(system key: SystemKey, _ value: ArraySlice<UInt8>?) {

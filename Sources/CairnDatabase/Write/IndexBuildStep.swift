@@ -31,4 +31,20 @@ struct IndexBuildStep {
             bytes += cursor.value.count
         }
     }
+
+    /// The same documents as they are now, without a walk past the deleted ones between them.
+    func renewed(in view: ReadView) throws -> IndexBuildStep {
+        var (step, bytes) = (self, 0)
+        step.records = []
+        for (key, _) in records {
+            guard bytes < Self.bytesMax else {
+                step.next = key
+                break
+            }
+            guard let value = try view.get(key[...]) else { continue }
+            step.records.append((key, Document(trusted: value)))
+            bytes += value.count
+        }
+        return step
+    }
 }

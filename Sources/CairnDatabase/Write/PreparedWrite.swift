@@ -21,6 +21,8 @@ public struct PreparedWrite: Sendable {
     var expired: Expiry.Step?
     /// The same for sessions.
     var oldSessions: SessionExpiry?
+    /// The documents of a step of an index build, if they were hard to find.
+    var indexStep: IndexBuildStep?
     /// What takes long to work out from their documents.
     var done: [Int: [DocumentWork.Kind: DocumentWork.Done]] = [:]
     /// How often the same statement was prepared. After a few times the write goes on wherever it leads: its documents

@@ -64,6 +64,8 @@ struct ProposalQueue {
     /// What the next proposal writes.
     var batch = PiecedBatch()
     var batchTouchesCatalog = false
+    /// Those that it stores, in its order.
+    var descriptors: [CollectionDescriptor] = []
     /// Those of its values that have gone ahead.
     var shipped: [ShippedValue] = []
     /// The position of the open batch.
@@ -108,8 +110,9 @@ struct ProposalQueue {
 
     /// Ends the open batch: what follows belongs to the next log entry.
     mutating func close(at version: Version, ceiling: Version) {
-        let payload = ProposalPayload(
+        var payload = ProposalPayload(
             version: version, ceiling: ceiling, touchesCatalog: batchTouchesCatalog, batch: batch.tail)
+        swap(&payload.descriptors, &descriptors)
         let packing = batch.isWhole ? nil : Packing(payload, batch, shipped)
         inFlight.append(
             InFlight(

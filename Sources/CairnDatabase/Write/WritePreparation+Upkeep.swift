@@ -9,7 +9,7 @@ extension WritePreparation {
     func readForUpkeep(_ prepared: inout PreparedWrite) -> Bool {
         switch (request.operation, collection) {
         case (.expireSessions, _): prepared.oldSessions = try? findOldSessions()
-        case (.buildIndex, let collection?): try? readForIndexBuild(of: collection)
+        case (.buildIndex, let collection?): try? readForIndexBuild(of: collection, &prepared)
         case (.expireDocuments, let collection?):
             prepared.expired = try? Expiry(request, in: collection)?.records(
                 ReadView(engine: engine, version: nil), bytesMax: options.proposalBytesMax)
@@ -17,6 +17,8 @@ extension WritePreparation {
             for key in request.documents[(known.run?.next ?? 0)...].compactMap({ $0["k"]?.asBinary }) {
                 _ = try? engine.get(collection.recordKey(ofCopied: key.data))
             }
+        case (.installDescriptor, let collection?):
+            _ = try? ReadView(engine: engine, version: nil).isPlainlyEmpty(collection.id)
         default: return false
         }
         return true
@@ -28,19 +30,22 @@ extension WritePreparation {
         return step
     }
 
-    private func readForIndexBuild(of collection: CollectionState) throws {
+    private func readForIndexBuild(of collection: CollectionState, _ prepared: inout PreparedWrite) throws {
         guard let index = BuildIndexBody(request.body).index.flatMap(collection.index)
         else { return }
         let view = ReadView(engine: engine, version: nil)
+        // Once the index is applied, a document that the walk misses has got its entries from its insertion.
+        let isApplied = try view.get(SystemKey.indexFlags(collection.id, index.id).bytes[...]) != nil
         let step = try IndexBuildStep(request, of: collection, in: view)
+        // The evaluation's own walk is quicker, unless it is long or does not stay in memory.
+        if isApplied, isTrial || prepared.rounds > 1 { prepared.indexStep = step }
         if let next = step.next { _ = view.slots(of: collection, before: next[...], .any) }
+        guard index.descriptor.isUnique else { return }
         var count = 0
         for record in step.records where count < step.entriesMax && !hasManyEntries(record.document, in: index) {
             let (entries, _) = try index.entries(
                 of: record.document, record: record.key, bytesMax: options.indexEntryBytesMax)
             for entry in entries {
-                _ = try view.get(entry.key[...])
-                guard index.descriptor.isUnique else { continue }
                 _ = try view.isEmpty(prefix: Array(index.uniquePart(of: entry.key, record: record.key)))
             }
             count += entries.count

@@ -28,7 +28,9 @@ struct WritePreparation: Sendable {
     let request: GroupRequest
     let context: QueryContext
     /// The last proposal that was applied when this was made.
-    let since: TipPosition
+    let since: RecentRecords.Mark
+    /// What was written up to then, where a long search is to be brought up to date.
+    let recent: RecentRecords?
     let options: GroupDatabaseOptions
     let purpose: Purpose
     /// What was found out before.
@@ -38,6 +40,8 @@ struct WritePreparation: Sendable {
 
     /// How often the documents of one statement are looked for before its evaluation does that itself.
     static let roundsMax = 4
+    /// The same for a search that would hold the loop; the statement fails then.
+    static let longSearchesMax = 64
     /// Statements that are prepared together. Each is compared with what those before it have written meanwhile.
     private static let statementsMax = 256
     /// Bytes of old and new documents at which a trial ends.
@@ -48,7 +52,7 @@ struct WritePreparation: Sendable {
     func run(isOverdue: (@Sendable () -> Bool)? = nil) throws -> PreparedWrite {
         let memory = MemoryAccount(bytesMax: .max, parent: options.queryMemory)
         let meter = WorkMeter(memory: memory, interruption: interruption, isOverdue: isOverdue)
-        collection?.prepareFilters()
+        if request.operation != .installDescriptor { collection?.prepareFilters() }
         var prepared = known
         prepared.hasReaders = true
         if case .statement(let need) = purpose, let work = need.work {
@@ -70,7 +74,7 @@ struct WritePreparation: Sendable {
         return prepared
     }
 
-    private var isTrial: Bool { if case .trial = purpose { true } else { false } }
+    var isTrial: Bool { if case .trial = purpose { true } else { false } }
 
     private func view(_ limit: ReadLimit) -> ReadView {
         ReadView(engine: engine, version: overlay?.snapshot, layers: overlay?.layers, limit: limit)
@@ -119,7 +123,8 @@ struct WritePreparation: Sendable {
         prepared.found = [:]
         if let collection { _ = try? engine.get(CollectionTotals.key(collection.id)[...]) }
         if readForUpkeep(&prepared) {
-            prepared.rounds = Self.roundsMax
+            // Its steps have bounds of their own. What was fetched may be gone again, though: a compaction is enough.
+            if isTrial { prepared.rounds = Self.roundsMax }
             return
         }
         // Upkeep keeps what it has worked out: that may have taken so long that its documents have left memory.
@@ -129,11 +134,14 @@ struct WritePreparation: Sendable {
         let validation = rule?.at(nowMilliseconds: context.nowMilliseconds)
         let limit = ReadLimit(mayUseDisk: true, isMetered: true)
         var search = StatementSearch(
-            view: view(limit), collection: collection, since: since)
+            view: view(limit), collection: collection, since: since, documentsAtOnce: options.documentsReadAtOnce)
+        if prepared.rounds > 1 { search.repeated = (first, known.found[first], recent) }
+        // While those behind it were looked for, a long search would fall behind again.
+        let isCatchingUp = search.repeated?.found?.isLong == true
         var statements: [Int: UpdateStatement] = [:]
-        let all = self.statements[first...]
+        let all = self.statements[first...].prefix(isCatchingUp ? 1 : Self.statementsMax)
         let begin = WorkMeter.current?.stepsLeft ?? 0
-        for (index, statement) in zip(first..., all.prefix(Self.statementsMax)) where !isAboutMany(statement) {
+        for (index, statement) in zip(first..., all) where !isAboutMany(statement) {
             // The rest can wait until these are done.
             if begin - (WorkMeter.current?.stepsLeft ?? 0) > options.stepsOfShortReads { break }
             do {
@@ -160,6 +168,7 @@ struct WritePreparation: Sendable {
         }
         do { try search.searchTogether() } catch  where WorkMeter.current?.isSpent != true {}
         prepared.found = search.found
+        if isCatchingUp { prepared.found.merge(known.found.filter { $0.key > first }) { $1 } }
         // What a new document has to keep is checked in the evaluation, now that it is known not to take too long.
         if request.operation == .insert { prepared.rounds = Self.roundsMax }
         if isTrial { try tryChanges(statements, in: collection, validation, &prepared, isOverdue) }
