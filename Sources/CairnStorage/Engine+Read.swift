@@ -71,9 +71,12 @@ extension Engine {
             if let entry { return entry.version < deletedAt ? nil : entry.value }
             if deletedAt > 0 { return nil }
         }
-        for (number, level) in view.tables.levels.enumerated() where !level.isEmpty {
+        let levels = view.tables.levels
+        // By number, so that no reference to an empty level is counted.
+        for number in levels.indices where !levels[number].isEmpty {
+            let level = levels[number]
             if number > 0 {
-                guard let table = TableSet.table(over: key, in: level), table.mayHave(key) else { continue }
+                guard let table = TableSet.table(over: key, in: level), !table.hasGap(at: key) else { continue }
                 (entry, deletedAt) = try find(key, at: version, in: table, mode, recent, &tally)
                 if let entry { return entry.version < deletedAt ? nil : entry.value }
                 if deletedAt > 0 { return nil }

@@ -43,6 +43,13 @@ final class Table: Sendable {
         return range.largest.withBorrowedBytes { $0.isEqual(to: key) }
     }
 
+    /// The opposite, for a key that is known to be within its range.
+    @inline(__always)
+    func hasGap(at key: BorrowedBytes) -> Bool {
+        description.lastButOneKey.value?.withBorrowedBytes { $0.compare(key) < 0 } == true
+            && !range.largest.withBorrowedBytes { $0.isEqual(to: key) }
+    }
+
     /// No manifest that could still count names it: its file goes with the last reader.
     func markObsolete() { isObsolete.store(true, ordering: .releasing) }
 

@@ -18,6 +18,8 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
     private var sharedBytes = 0
     /// ``byteCount``. Each write asks for it twice, and would wait for readers each time.
     private let usedBytes = Atomic(0)
+    /// An engine that is only read has an empty memtable, whose lock its readers need not take.
+    private let hasEntries = Atomic(false)
     private var fragments: RangeTombstones?
     private let hasRanges = Atomic<Bool>(false)
     private let lentValues = LentValues()
@@ -50,6 +52,7 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
     @inline(__always)
     private func publish() {
         usedBytes.store(tree.arena.usedBytes + rangeBytes + sharedBytes, ordering: .relaxed)
+        hasEntries.store(tree.count > 0, ordering: .releasing)
         changes.store(tree.changes, ordering: .releasing)
     }
 
@@ -106,6 +109,7 @@ final class TreeMemtable: Memtable, @unchecked Sendable {
     }
 
     func find(_ key: BorrowedBytes, at version: UInt64) -> (entry: FoundEntry?, deletedAt: UInt64) {
+        guard hasEntries.load(ordering: .acquiring) else { return (nil, deletedAt(key, version)) }
         var found: TreeEntry?
         guarded {
             if let position = tree.lowerBound(key, version), position.node.mayHave(key, at: position.slot) {
