@@ -58,6 +58,15 @@ extension Engine {
         return try CachedLookups.answers(for: keys, at: version, expectsAll: expectsAll, in: view, lookups)
     }
 
+    /// Which of `keys` have no value, as far as memory tells. It is for writers, so no merge is begun for its sake.
+    package func knownAbsences(of keys: [ArraySlice<UInt8>], at version: Version?) throws(StorageError) -> [Bool] {
+        let view = try readView(version)
+        let version = version?.rawValue ?? lastVersionValue.load(ordering: .acquiring)
+        return try CachedLookups.answers(for: keys, at: version, expectsAll: false, in: view, lookups).map { found in
+            if case .value(nil) = found { true } else { false }
+        }
+    }
+
     /// The values of `keys`; see ``multiGet(_:at:)-([ArraySlice<UInt8>],_)``.
     public func multiGet(_ keys: [[UInt8]], at version: Version? = nil) throws(StorageError) -> [ArraySlice<UInt8>?] {
         try multiGet(keys.map { $0[...] }, at: version)

@@ -26,6 +26,12 @@ extension Evaluator {
             }
             try statement(index, of: &run, context) { run throws in
                 let place = index - first
+                if place > 0, place == isAbsent.count {
+                    let next = request.documents[index...].prefix(Self.keysTogether)
+                    if place == keys.count { keys += try firstKeys(of: next, in: collection) }
+                    isAbsent += try engine.knownAbsences(
+                        of: keys[place...].prefix(next.count).map { $0?[...] ?? [] }, at: transaction?.snapshot)
+                }
                 let key =
                     try (place < keys.count ? keys[place] : nil)
                     ?? recordKey(of: document, at: index, in: collection)
@@ -76,6 +82,9 @@ extension Evaluator {
         let view = view
         return try keys.map { key in try key.map { try view.applied($0[...]) == nil } ?? false }
     }
+
+    /// Keys that are looked up together share the engine's locks, and their waits for memory overlap.
+    private static let keysTogether = 64
 
     /// Inserts a document whose `_id` is its first field.
     ///
