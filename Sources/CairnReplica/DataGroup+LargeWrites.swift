@@ -9,9 +9,9 @@ extension DataGroup {
     /// For so long a large entry is waited for on its way to a follower that the majority does not need.
     static let followerPatienceNanoseconds: UInt64 = 500_000_000
 
-    /// Nil for the meta group: its writes are small, and some rely on being one entry.
+    /// Nil for the meta group, unless it sends pieces: its other writes are small, and some rely on being one entry.
     func share(of waiting: Waiting, beginningAt now: UInt64) -> WriteShare? {
-        guard group != .meta else { return nil }
+        guard group != .meta || database.isShipping(for: waiting.prepared) else { return nil }
         let awaitsPieces = waiting.isLarge && pacesPieces(of: waiting, at: now)
         let isShort = awaitsPieces || largeWritePace.hasBystander(at: now, groups: groupCount(of: waiting))
         // The shares of all leaders may meet in one sync. A moderate write's first is whole, so that it is not cut.

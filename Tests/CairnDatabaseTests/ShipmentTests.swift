@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnProtocol
 import CairnQuery
 import CairnSimulator
 import CairnStorage
@@ -36,6 +37,8 @@ import Testing
         let follower = try TestGroup(options: group.options)
         try group.applyAll(to: follower.database)
         #expect(try follower.database.contentHash() == group.database.contentHash())
+        guard let collection = group.database.catalog[TestGroup.collection] else { return }
+        follower.epoch = collection.epoch
         try follower.validate()
     }
 
@@ -58,6 +61,48 @@ import Testing
         let found = try group.find([:], ["sort": ["_id": 1]])
         #expect(found.map { $0["n"] } == [14, 21, 12, 13])
         #expect(found.map { $0["noise"] } == [9, 1, 2, 3].map { noise($0) })
+        try expectThatAFollowerAgrees()
+    }
+
+    private func installation(epoch: UInt64) -> GroupRequest {
+        var descriptor = group.descriptor
+        descriptor.epoch = epoch
+        descriptor.options = ["validator": ["n": ["$nin": [Value(Int(epoch)), noise(epoch)]]]]
+        return GroupRequest(installing: descriptor)
+    }
+
+    @Test func F04_aLongDescriptorMakesShortEntriesAndHoldsFromTheLastOneOn() throws {
+        let request = installation(epoch: 7)
+        let begun = try group.sendSome(of: request)
+        try group.insert(["_id": 1, "n": 7])
+        try group.finish(request, from: begun)
+        #expect(try longestEntry < 1_500 && group.pieceCount() == 0)
+        group.epoch = 7
+        let reply = try group.finish(group.request(.update, [:], [["q": ["_id": 1], "u": ["$set": ["v": 1]]]]))
+        #expect(WriteReply(reply).firstError?.code == .documentValidationFailure)
+        try expectThatAFollowerAgrees()
+        try group.reopen()
+        #expect(try group.database.catalog[TestGroup.collection]?.descriptor == InstallBody(request.body).descriptor())
+    }
+
+    @Test(arguments: [6, 7, 8] as [UInt64]) func ofTwoLongDescriptorsAtOnceTheNewerOneStays(epoch: UInt64) throws {
+        let (first, second) = (installation(epoch: 7), installation(epoch: epoch))
+        let begun = try group.sendSome(of: first)
+        var waiting: PreparedWrite?
+        while waiting?.waitsForRoom != true { try #require(try group.step(second, .cacheOnly, &waiting) == nil) }
+        try group.finish(first, from: begun)
+        try group.finish(second, from: waiting)
+        #expect(group.database.catalog[TestGroup.collection]?.epoch == max(7, epoch))
+        #expect(try longestEntry < 1_500 && group.pieceCount() == 0)
+        try expectThatAFollowerAgrees()
+    }
+
+    @Test func aCollectionThatIsDroppedWhileItsDescriptorIsSentStaysDropped() throws {
+        let request = installation(epoch: 7)
+        let begun = try group.sendSome(of: request)
+        try group.finish(group.request(.dropCollection))
+        #expect(throws: GroupFailure.self) { try group.finish(request, from: begun) }
+        #expect(group.database.catalog[TestGroup.collection] == nil && group.database.hasOrphanedPieces)
         try expectThatAFollowerAgrees()
     }
 

@@ -162,7 +162,7 @@ extension Evaluator {
         guard [old, new].contains(where: { EntryEstimate.isMore(than: few, of: $0, in: indexes) }) else { return nil }
         // Of many who change one document side by side, all but one would work in vain; and the entries of a small
         // document may be as large as the largest.
-        if hasStatements, !hasWritten { try requireRoom() }
+        if mayWaitForRoom, !hasWritten { try requireRoom() }
         let (document, isProposed) = (new ?? old ?? Document(), transaction == nil)
         let known = try work(.entries, on: document, replacing: old, of: statement, isLong: true) { [options] in
             var (differences, byteCount, singleCount) = ([IndexID: EntryDifference](), 0, 0)

@@ -44,6 +44,7 @@ extension Evaluator {
 
         let isLong = request.body.byteCount >= WriteShare.largeDocumentBytes
         let document = try work(.descriptor, on: request.body, of: 0, isLong: isLong) { new.document }
+        let shipped = try requireShipped([document], record: SystemKey.descriptor(new.id).bytes, of: 0)
         try endTransactions(in: new.id, context)
         // In doubt, new indexes are filled and the documents counted again.
         let isEmpty = try old == nil || view.isPlainlyEmpty(new.id)
@@ -56,6 +57,7 @@ extension Evaluator {
             try putSystem(.indexFlags(new.id, index.id), [(isEmpty ? IndexFlags.ready : []).rawValue])
         }
         try putSystem(descriptor: document)
+        if let shipped { try leaveGaps(for: shipped) }
         // Documents in slots that are another group's now are not this group's any more, though they may still be here.
         if old == nil || old!.owned != state.owned { resetTotals(of: new.id, areKnown: isEmpty) }
         return InstallBody.reply(epoch: new.epoch)

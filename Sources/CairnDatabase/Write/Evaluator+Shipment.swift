@@ -2,7 +2,7 @@ import CairnBSON
 import CairnFiles
 import CairnStorage
 
-/// The long values that a statement is about to write for one document.
+/// The long values that a statement is about to write for one document, or a collection's descriptor.
 ///
 /// Every write of a node waits while a log entry of megabytes is sent and synced. So such values go through the log
 /// ahead of their statement, as short *pieces* under keys of the system's space, and others write in between. The
@@ -41,9 +41,9 @@ extension Evaluator {
     /// - Returns: those for ``leaveGaps(for:)``; nil where all are to be written whole.
     /// - Throws: ``Unprepared`` with the shipment that has to go first; ``NoRoomYet``.
     func requireShipped(_ all: [Document?], record: [UInt8], of statement: Int?) throws -> [Document]? {
-        guard let statement, isBounded, hasStatements, transaction == nil, catalog.level >= .shipments,
-            catalog.group != .meta
-        else { return nil }
+        guard let statement, isBounded, mayWaitForRoom, transaction == nil, catalog.level >= .shipments else {
+            return nil
+        }
         var values: [Document] = []
         for case let value? in all where value.byteCount >= options.shippedBytesMin {
             if !values.contains(where: { isSame($0, value) }) { values.append(value) }

@@ -29,8 +29,8 @@ final class Evaluator {
     private var validatesAt: Int64?
     /// Whether all of the request at hand goes into one log entry, without a pause.
     private(set) var isIndivisible = false
-    /// Whether it consists of statements, which can wait for room. What a node asks of itself comes one at a time.
-    private(set) var hasStatements = false
+    /// Whether it can wait for room, as statements and descriptors do. What a node asks of itself comes one at a time.
+    private(set) var mayWaitForRoom = false
 
     var sessions = SessionCache()
     var claims: [SessionID: WriteClaim] = [:]
@@ -355,7 +355,7 @@ final class Evaluator {
         share: WriteShare? = nil
     ) throws -> Evaluation {
         isIndivisible = request.isExchangeOfNames
-        hasStatements = request.operation.isStatement
+        mayWaitForRoom = request.operation.isStatement || request.operation == .installDescriptor
         let (mode, prepared) = isIndivisible ? (.any, nil) : (mode, prepared)
         self.prepared = prepared
         defer { (self.prepared, changedSinceSearch) = (nil, nil) }
@@ -391,12 +391,8 @@ final class Evaluator {
         case .insert: reply = try insert(request, try collection(request), context)
         case .update: reply = try update(request, try collection(request), context)
         case .delete: reply = try delete(request, try collection(request), context)
-        case .findAndModify:
-            do { reply = try findAndModify(request, try collection(request), context) } catch is NoRoomYet {
-                waitsForRoom = true
-                reply = nil
-            }
-        case .installDescriptor: reply = try installDescriptor(request, context)
+        case .findAndModify: reply = try withRoom { try findAndModify(request, try collection(request), context) }
+        case .installDescriptor: reply = try withRoom { try installDescriptor(request, context) }
         case .dropCollection: reply = try dropCollection(request, context)
         case .buildIndex: reply = try buildIndex(request, try collection(request), context)
         case .releaseIfEmpty: reply = try releaseIfEmpty(request)
@@ -420,6 +416,15 @@ final class Evaluator {
         }
         guard let reply else { return rest() }
         return Evaluation(.answer(.reply(reply)), restsOn: groundPosition, wrote: hasLogged)
+    }
+
+    /// Nil when a request that writes one document has to wait for room first.
+    @inline(__always)
+    private func withRoom(_ evaluate: () throws -> GroupReply?) throws -> GroupReply? {
+        do { return try evaluate() } catch is NoRoomYet {
+            waitsForRoom = true
+            return nil
+        }
     }
 
     /// What the request at hand rests on. A transaction has seen nothing of the tip.

@@ -23,7 +23,10 @@ package struct ChangeRecord: OperationBody {
         let kind: Kind = old == nil ? .insert : new == nil ? .delete : description == nil ? .replace : .update
         // Routers work out what happened to a collection from its entries before and after.
         let keepsImages = collection.id == .catalog || collection.keepsImages
-        let (before, after) = (keepsImages ? old : nil, keepsImages || kind != .update ? new : nil)
+        var (before, after) = (keepsImages ? old : nil, keepsImages || kind != .update ? new : nil)
+        if collection.id == .catalog, old != nil {
+            (before, after) = (before.map(Self.withoutLongOptions), after.map(Self.withoutLongOptions))
+        }
         let sizes = (before?.byteCount ?? 0) + (after?.byteCount ?? 0) + (description?.byteCount ?? 0)
         var builder = DocumentBuilder(capacity: 192 + sizes)
         builder.append("k", .int32(kind.rawValue))
@@ -43,6 +46,16 @@ package struct ChangeRecord: OperationBody {
         if let before { builder.append("b", before) }
         if let after { builder.append("a", after) }
         document = builder.finish()
+    }
+
+    /// An entry of the catalog without the options that may have megabytes. Only the event of its creation shows them.
+    private static func withoutLongOptions(_ entry: Document) -> Document {
+        guard let descriptor = entry["descriptor"]?.asDocument, let options = descriptor["options"]?.asDocument else {
+            return entry
+        }
+        let kept = options.removing("validator").removing("pipeline").removing("comment")
+        guard kept.byteCount < options.byteCount else { return entry }
+        return entry.replacing("descriptor", with: .document(descriptor.replacing("options", with: .document(kept))))
     }
 
     package var kind: Kind? { Kind(rawValue: Int32(clamping: number("k"))) }

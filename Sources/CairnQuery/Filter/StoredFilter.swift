@@ -25,6 +25,7 @@ package final class StoredFilter: Sendable {
     package let source: Document
     private let collation: Collation?
     private let parsed = AtomicLazyReference<Parsed>()
+    private let preparing = Mutex(())
 
     package init(_ source: Document, collation: Collation? = nil) {
         (self.source, self.collation) = (source, collation)
@@ -41,8 +42,12 @@ package final class StoredFilter: Sendable {
         if case .failure(let error)? = parsed.load()?.result { error } else { nil }
     }
 
-    /// Parses it, however long that takes.
-    package func prepare() { _ = parsed.load() ?? parse() }
+    /// Parses it, however long that takes, or waits for the thread that does. A collection's first writes all come
+    /// here at once, and the parsed form has several times the bytes of its source.
+    package func prepare() {
+        guard parsed.load() == nil else { return }
+        preparing.withLock { _ in _ = parsed.load() ?? parse() }
+    }
 
     /// - Throws: what is wrong with it, or what ends the run at hand.
     package func filter() throws(QueryError) -> Filter { try metered().result.get() }
@@ -69,6 +74,7 @@ package final class StoredFilter: Sendable {
     private func metered() throws(QueryError) -> Parsed {
         if let known = parsed.load() { return known }
         try WorkMeter.pass(parsing: source.byteCount)
+        // This may be a loop, which must not wait for a thread of low priority.
         return parse()
     }
 
