@@ -45,7 +45,7 @@ extension DataGroup {
         _ request: GroupRequest, for reader: UInt64, until end: UInt64,
         _ completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
     ) {
-        carryOut(request) { [weak self] result in
+        let goOn = opaque { [weak self] result in
             guard let self, case .success(let reply) = result, reply.documents.isEmpty,
                 case let found = EventsReply(reply.body), found.isAtEnd, clock.nanoseconds < end
             else { return completion(result) }
@@ -68,18 +68,21 @@ extension DataGroup {
             number = room.add(watch)
             changeLog.readers[reader] = number
         }
+        carryOut(request, completion: goOn)
     }
 
     /// Reads a page of the tablet's history, and has it put into the log.
     private func backfill(_ request: GroupRequest, _ completion: @escaping (Result<GroupReply, GroupFailure>) -> Void) {
         var step = request
         step.operation = .pastEvents
-        carryOut(step) { [weak self] result in
+        let goOn = opaque { [weak self] result in
             guard case .success(let page) = result else { return completion(result) }
             guard let self else { return completion(.failure(.unavailable("the node is shutting down"))) }
-            (step.operation, step.body, step.documents) = (.fileEvents, page.body, page.documents)
-            carryOut(step, completion: completion)
+            var filing = request
+            (filing.operation, filing.body, filing.documents) = (.fileEvents, page.body, page.documents)
+            carryOut(filing, completion: completion)
         }
+        carryOut(step, completion: goOn)
     }
 
     /// To be called about once a second. What cannot be done now is done the next time.

@@ -17,7 +17,7 @@ extension DataGroup {
         _ request: GroupRequest, until end: UInt64, _ completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
     ) {
         let first = request.reading(after: ReadBody(request.body).tail?.position ?? 0)
-        execute(first) { [weak self] result in
+        let goOn = opaque { [weak self] result in
             guard let self, case .success(let reply) = result, reply.documents.isEmpty, clock.nanoseconds < end,
                 room.watchCount < options.tailsMax, case let found = TailReply(reply.body), let next = found.next,
                 let position = try? found.position()
@@ -26,6 +26,7 @@ extension DataGroup {
             let again = request.reading(after: position)
             wait(again, for: next, until: end, otherwise: reply, completion)
         }
+        execute(first, completion: goOn)
     }
 
     /// - Parameters:

@@ -213,6 +213,15 @@ public final class DataGroup {
         start(request, completion)
     }
 
+    /// Hides from the optimiser a completion that wraps another one and starts a request again. It would copy
+    /// ``start(_:_:)`` for each way to nest those: 4 MB of code, and minutes of the build.
+    @inline(never)
+    func opaque(
+        _ completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
+    ) -> (Result<GroupReply, GroupFailure>) -> Void {
+        completion
+    }
+
     private func start(_ request: GroupRequest, _ completion: @escaping (Result<GroupReply, GroupFailure>) -> Void) {
         if let patience = patience(of: request) {
             return executeTail(request, until: clock.nanoseconds &+ patience, completion)
