@@ -1,13 +1,14 @@
 # Sourced by scripts/test: the one build that serves all its parts.
 
+# Where the toolchain has its libraries; its programs are in ../../bin from there.
+swift_resources() { swiftc -print-target-info | sed -n 's/.*"runtimeResourcePath": "\(.*\)".*/\1/p'; }
+
 # precompile_headers FILE: the C++ library's headers, parsed once for the more than 500 files of BoringSSL that SwiftNIO
 # and Swift Crypto bring. Fails where it cannot be sure of the compiler, and the build does without.
 precompile_headers() {
     [ -z "${CC:-}${CXX:-}" ] || return 1
-    local resources
-    resources=$(swiftc -print-target-info | sed -n 's/.*"runtimeResourcePath": "\(.*\)".*/\1/p')
     # With the flags of the package manager: clang refuses what was made with others.
-    local clang=("$resources/../../bin/clang" -std=c++17 -O2 -fblocks -fPIC)
+    local clang=("$(swift_resources)/../../bin/clang" -std=c++17 -O2 -fblocks -fPIC)
     # It also refuses what was made of other headers, or by another version of itself.
     ! "${clang[@]}" -verify-pch -x c++ "$1" 2>/dev/null || return 0
     mkdir -p "$(dirname "$1")"
@@ -17,7 +18,7 @@ precompile_headers() {
 
 # build_tests SCRATCH CONFIGURATION
 build_tests() {
-    local flags=() headers
+    local flags=() headers resources
     if [ "$2" = release ]; then
         # Debug information takes long to make, and an assertion names its file and line without it.
         flags+=(-debug-info-format none)
@@ -25,6 +26,13 @@ build_tests() {
         flags+=(-Xswiftc -no-emit-module-separately-wmo)
         headers=$(realpath -m "$1/headers.pch")
         ! precompile_headers "$headers" || flags+=(-Xcxx -include-pch -Xcxx "$headers")
+        resources=$(swift_resources)
+        if [ -x "$resources/../../bin/swift-frontend" ] && [ -f "$resources/host/lib_InternalSwiftScan.so" ]; then
+            # The driver would look for that library beside the stand-in.
+            local -x SWIFT_DRIVER_SWIFT_FRONTEND_EXEC=$root/scripts/lib/quick_frontend \
+                CAIRN_SWIFT_FRONTEND=$resources/../../bin/swift-frontend \
+                SWIFT_DRIVER_SWIFTSCAN_LIB=$resources/host/lib_InternalSwiftScan.so
+        fi
     fi
     swift build -c "$2" --scratch-path "$1" --build-tests ${flags[@]+"${flags[@]}"}
 }
