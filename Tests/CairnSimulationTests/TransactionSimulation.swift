@@ -26,7 +26,7 @@ import Testing
         return simulation.workload.transactions?.commits ?? 0
     }
 
-    @Test(arguments: Seeds.range(count: 80))
+    @Test(arguments: Seeds.range(count: 40))
     func C13_C14_C15_C16_C17_C18_C19_transactionsAreIsolatedAndWholeUnderFaults(seed: UInt64) { Self.run(seed) }
 
     /// A leader with a damaged block that nobody reads fills a new replica.

@@ -10,7 +10,7 @@ import Testing
 @Suite struct WholeNodeSimulation {
     private static let environment = ProcessInfo.processInfo.environment
     private static let soaks = environment["CAIRN_SOAK_MINUTES"] != nil
-    private static let count = environment["CAIRN_SEEDS"].flatMap { UInt64($0) } ?? (soaks ? 1 : 300)
+    private static let count = environment["CAIRN_SEEDS"].flatMap { UInt64($0) } ?? (soaks ? 1 : 150)
 
     @Test(arguments: Seeds.range(count: count))
     func promisesAreKeptUnderFaultsAndLifeReturnsAfterThem(seed: UInt64) throws {

@@ -47,6 +47,12 @@ STRICT = os.environ.get("CAIRN_STRICT") == "1"
 HELD_MILLISECONDS_MAX = int(os.environ.get("CAIRN_HELD_MILLISECONDS_MAX", "100"))
 # For tests marked `largest_documents`. A loop copies a document whole, into pages that a busy machine is slow to give.
 HELD_BY_LARGEST_DOCUMENTS_FACTOR = 1 if STRICT else 5
+# Loads are as large as users make them, and not just large enough to take the same ways through a node.
+FULL = os.environ.get("CAIRN_FULL") == "1"
+
+
+def size(small, whole):
+    return whole if FULL else small
 
 
 def worked_milliseconds(line):
@@ -171,9 +177,11 @@ class Cluster:
 
     def mend(self):
         """Everything up, nothing cut."""
+        states = self.run("status").splitlines()
         for number in range(1, self.size + 1):
-            self.run("resume", number, check=False)
-            self.run("start", number)
+            if " state=up " not in states[number - 1]:
+                self.run("resume", number, check=False)
+                self.run("start", number)
         self.run("heal")
         self.wait_for_leaders()
 

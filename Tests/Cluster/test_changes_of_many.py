@@ -4,10 +4,11 @@ import threading
 import time
 
 import pytest
+from conftest import size
 from pymongo.errors import PyMongoError
 from timing import in_time
 
-COUNT = 150_000
+COUNT = size(75_000, 150_000)
 
 
 @pytest.fixture

@@ -382,15 +382,19 @@ def test_a_run_is_only_late_when_nothing_else_is_wrong():
     assert not was_only_late(progress + "    set: nothing was acknowledged after the last fault\n")
 
 
-@pytest.mark.parametrize(
-    "what, minutes", [("sigkill --secure", "0.3"), ("power-cut", "0.3"), ("frozen", "0.3"), ("random", "0.7")])
+@pytest.mark.parametrize("what, minutes", [
+    ("sigkill --secure", "0.3"), ("random", "0.7"),
+    # With the workloads that would show lost writes, and stale reads.
+    ("power-cut --workloads set,swift-set,indexed,retry,bank", "0.3"), ("frozen --workloads register,txn", "0.3"),
+])
 def test_a_short_run_keeps_every_promise_and_leaves_nothing_behind(tmp_path, what, minutes):
     done = faults(tmp_path, "run", *what.split(), "--minutes", minutes, "--seed", "1", "--report", str(tmp_path / "report.html"))
     in_time(not was_only_late(done.stdout), done.stdout)
     assert done.returncode == 0, done.stdout + done.stderr
     told = json.loads(done.stdout.splitlines()[-1])
     assert told["good"] and told["seed"] == 1 and told["episodes"]
-    assert set(told["workloads"]) == set(workload.REGISTRY)
+    named = what.partition("--workloads ")[2]
+    assert set(told["workloads"]) == set(named.split(",") if named else workload.REGISTRY)
     in_time(all(count["ok"] > 0 for count in told["workloads"].values()), told["workloads"])
     assert "broken" not in told["verdicts"].values()
     assert "<svg" in (tmp_path / "report.html").read_text()

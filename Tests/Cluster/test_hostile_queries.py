@@ -16,7 +16,7 @@ from bson import Regex
 from bson.raw_bson import RawBSONDocument
 from pymongo.errors import OperationFailure, WriteError, BulkWriteError
 
-from conftest import Cluster
+from conftest import Cluster, size
 from test_connections import Connection, message
 from timing import in_time
 
@@ -449,10 +449,11 @@ def test_queries_that_nobody_ends_keep_no_other_long_one_from_its_end(db, hostil
         thread.start()
     try:
         time.sleep(1)
-        total = {"$sum": {"$map": {"input": {"$range": [0, 600_000]}, "in": {"$add": [1, "$_id"]}}}}
+        count = size(200_000, 600_000)
+        total = {"$sum": {"$map": {"input": {"$range": [0, count]}, "in": {"$add": [1, "$_id"]}}}}
         # It has a thirteenth of what other tests leave to threads of low priority.
         found = db.command(aggregate([{"$project": {"v": total}}], on="one", maxTimeMS=240_000))
-        assert found["cursor"]["firstBatch"][0]["v"] == 1_200_000
+        assert found["cursor"]["firstBatch"][0]["v"] == 2 * count
     finally:
         killer = hostile.node(1).admin
         for operation in killer.command({"currentOp": 1, "command.comment": "crowd"})["inprog"]:
@@ -463,14 +464,14 @@ def test_queries_that_nobody_ends_keep_no_other_long_one_from_its_end(db, hostil
 
 
 def test_E23_cursors_and_sessions_without_end(db, hostile):
-    """100,000 of each, asked for as fast as a socket takes them. The first fifth, which passes the limit, is over all
-    groups, and the rest over one, which costs far less."""
+    """Up to 100,000 of each, asked for as fast as a socket takes them. The first ones, which pass the limit, are over
+    all groups, and the rest over one, which costs far less."""
     codes = collections.Counter()
     with Connection(hostile.addresses[0]) as connection:
         assert connection.ask({"create": "near", "placement": "single"})["ok"]
         for name in ("few", "near"):
             connection.ask({"insert": name, "documents": [{}, {}]})
-        for name in ["few"] * 40 + ["near"] * 160:
+        for name in ["few"] * size(24, 40) + ["near"] * size(24, 160):
             sessions = ({"id": bson.Binary(os.urandom(16), 4)} for _ in range(500))
             connection.socket.sendall(b"".join(message(1, {"find": name, "batchSize": 1, "lsid": id}) for id in sessions))
             codes.update(connection.answer()[1].get("codeName") for _ in range(500))

@@ -8,7 +8,7 @@ import random
 
 import inflation
 import pytest
-from conftest import Cluster, raw_command
+from conftest import FULL, Cluster, raw_command
 from pymongo.errors import OperationFailure
 
 CASES = inflation.cases()
@@ -27,7 +27,7 @@ INTERNAL_ERROR = 1
 
 
 def chosen():
-    if os.environ.get("CAIRN_FULL") == "1":
+    if FULL:
         return list(CASES)
     drawn = random.Random(os.environ.get("CAIRN_FIRST_SEED", "1"))
     return sorted({*ALWAYS, *drawn.sample(list(CASES), 30)})

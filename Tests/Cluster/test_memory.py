@@ -1,10 +1,12 @@
 """What one client leaves open or asks for takes no memory from the others, and no answer is larger than drivers take."""
 
 import pytest
+from conftest import size
 from pymongo.errors import OperationFailure
 
 OBJECT_TOO_LARGE = 10334
 IDLE_CURSORS = 60
+BATCH = size(20, 2)
 
 
 @pytest.fixture(scope="module")
@@ -19,9 +21,9 @@ def letters(installed_cluster):
 
 
 QUERIES = {
-    "sorts": lambda collection: collection.find(batch_size=2).sort("r", 1),
+    "sorts": lambda collection: collection.find(batch_size=BATCH).sort("r", 1),
     "groups": lambda collection: collection.aggregate(
-        [{"$group": {"_id": "$r", "r": {"$first": "$r"}, "p": {"$first": "$p"}}}, {"$sort": {"r": 1}}], batchSize=2),
+        [{"$group": {"_id": "$r", "r": {"$first": "$r"}, "p": {"$first": "$p"}}}, {"$sort": {"r": 1}}], batchSize=BATCH),
 }
 
 

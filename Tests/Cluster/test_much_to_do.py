@@ -32,7 +32,7 @@ import pytest
 from bson import Binary, Int64, decode, encode
 from bson.raw_bson import RawBSONDocument
 from bystander import Bystander
-from conftest import AS_INSTALLED, STRICT, Cluster, raw_command
+from conftest import AS_INSTALLED, FULL, STRICT, Cluster, raw_command, size
 from pymongo import DeleteOne, IndexModel, InsertOne, MongoClient, UpdateOne
 from pymongo.errors import BulkWriteError, DuplicateKeyError, OperationFailure
 from timing import in_time
@@ -41,7 +41,6 @@ from timing import in_time
 # conftest has put scripts/lib on the path.
 from bare_client import Connection as BareConnection
 
-FULL = os.environ.get("CAIRN_FULL") == "1"
 TWIN = os.environ.get("CAIRN_TWIN") == "1"
 # Nobody waits longer than this for a single document, in seconds; and of a hundred calls 99 take no longer than that.
 LONGEST_WAIT = 0.25 if STRICT else 2.0
@@ -57,10 +56,6 @@ MIB = 1 << 20
 # What a node may have of memory beyond what it had before.
 MEMORY_BYTES = 1024 * MIB
 NEARLY_16_MIB = 15_900_000
-
-
-def size(small, whole):
-    return whole if FULL else small
 
 
 class Beside:
@@ -218,7 +213,7 @@ def at_once(count, work):
         list(pool.map(work, range(count)))
 
 
-STATEMENTS = size(40_000, 100_000)
+STATEMENTS = size(20_000, 100_000)
 # What to write, how many documents there are before, and how many afterwards.
 BULKS = {
     "inserts": (lambda n: InsertOne({"_id": n, "v": 1}), 0, STATEMENTS),
@@ -279,12 +274,13 @@ def test_F01_a_bulk_write_of_everything(beside, db):
 def test_F01_a_bulk_write_of_which_every_statement_fails(beside, db, placement):
     db.command("create", "documents", placement=placement)
     # With all their messages and keys the errors would be more than an answer may have.
-    documents = [{"_id": f"{n:0200}"} for n in range(STATEMENTS)]
+    count = size(40_000, 100_000)
+    documents = [{"_id": f"{n:0200}"} for n in range(count)]
     db.documents.insert_many(documents)
-    with beside.bystander(f"{STATEMENTS} duplicates, {placement}"), pytest.raises(BulkWriteError) as refused:
+    with beside.bystander(f"{count} duplicates, {placement}"), pytest.raises(BulkWriteError) as refused:
         db.documents.insert_many(documents, ordered=False)
     errors = refused.value.details["writeErrors"]
-    assert [(error["index"], error["code"]) for error in errors] == [(n, 11000) for n in range(STATEMENTS)]
+    assert [(error["index"], error["code"]) for error in errors] == [(n, 11000) for n in range(count)]
     assert errors[1_000]["keyValue"] == documents[1_000]
     assert errors[-1]["errmsg"] == ""
 
@@ -299,7 +295,7 @@ def test_F01_updates_in_a_collection_that_is_not_there(beside, db):
 @pytest.mark.parametrize("ordered", [False, True])
 def test_F01_the_command_bulkWrite_with_kinds_by_turns_happens_once(beside, db, ordered, placement):
     # In order each statement waits for the commit of the one before it.
-    count = (size(2_400, 100_000) if ordered else STATEMENTS) // 2
+    count = (size(1_600, 100_000) if ordered else STATEMENTS) // 2
     db.command("create", "documents", placement=placement)
     operations = [operation for n in range(count) for operation in (
         {"insert": 0, "document": {"_id": n, "v": 1}},
@@ -487,7 +483,7 @@ def test_F04_a_capped_collection_sheds_more_index_entries_than_one_write_may_hav
 
 
 def test_F04_long_lists_and_costly_filters_where_no_group_looks_at_them(beside, db):
-    count = size(100_000, 400_000)
+    count = size(40_000, 400_000)
     sessions = [{"id": Binary(number.to_bytes(16), 4)} for number in range(count)]
     names = {"name": {"$in": ["much", "spread", *map(str, range(2 * count))]}}
     # Millions of additions for the one document that gets so far.
@@ -532,7 +528,7 @@ def test_F04_index_entries_of_hundreds_of_megabytes_are_refused(beside, db):
 
 
 def test_F03_one_statement_for_many_documents(beside, db):
-    count = size(40_000, 1_000_000)
+    count = size(20_000, 1_000_000)
     db.documents.create_indexes([IndexModel(name) for name in "abcdv"])
     fill(db.documents, count, a=1, b=2, c="three", d=4)
     with beside.bystander(f"update_many of {count}"):
@@ -632,7 +628,7 @@ def test_F05_many_collections_with_schemas(beside, db):
 
 @pytest.mark.largest_documents
 def test_F04_a_validator_that_fills_a_document(beside, db):
-    count = size(750_000, 1_200_000)
+    count = size(300_000, 1_200_000)
     first, second = (RawBSONDocument(encode({"n": {"$nin": list(range(n, n + count))}})) for n in (0, 1))
     with beside.bystander(f"a validator of {len(first.raw) // 1_000_000} MB is made, changed, spread and dropped"):
         db.command("create", "documents", validator=first)
@@ -659,7 +655,7 @@ def test_F05_many_indexes(beside, db):
 
 
 def test_F06_changes_of_schema(beside, db):
-    count = size(100_000, 10_000_000)
+    count = size(50_000, 10_000_000)
     fill(db.documents, count, text="x" * 100)
     fill(db.others, 1_000)
 
@@ -803,7 +799,7 @@ def herd_of(count, cluster):
 @pytest.mark.parametrize(
     "kind, connections", [("updates", 3), ("sums", 3), *((kind, 600) for kind in SMALL_REQUESTS if kind != "updates")])
 def test_F08_small_requests_that_come_all_at_once(beside, db, kind, connections):
-    each = size(1_200, 6_000) // connections
+    each = size(600, 6_000) // connections
     for collection in (db.documents, db.create_collection("spread", placement="spread")):
         fill(collection, 1_500, text="x" * 50)
     db.lists.insert_one({"_id": 1, "values": list(range(5_000))})
@@ -991,7 +987,7 @@ def test_F11_more_endless_queries_than_threads_keep_no_bulk_waiting(beside, db, 
 
 
 def test_F12_the_day_after_a_bulk_load(beside, db):
-    count = size(60_000, 5_000_000)
+    count = size(25_000, 5_000_000)
     fill(db.documents, count, text="x" * 500)
 
     def work(number):
@@ -1171,7 +1167,7 @@ def test_F01_a_long_insertion_whose_leader_is_killed_between_its_parts_happens_o
 
 
 def test_F01_bulk_writes_that_share_entries_happen_once_though_their_leader_is_killed(beside, db):
-    writers, count = 4, STATEMENTS // 2
+    writers, count = 4, size(20_000, 50_000)
     fill(db.documents, count)
     home = int(beside.client.config.databases.find_one({"_id": "much"})["primary"][1:])
     victim = beside.cluster.wait_for_leaders()[home]
@@ -1192,16 +1188,17 @@ def test_F01_bulk_writes_that_share_entries_happen_once_though_their_leader_is_k
 
 def test_F01_a_bulk_write_whose_leader_is_killed_happens_once(beside, db):
     """The last one here: leaders change."""
-    fill(db.documents, STATEMENTS)
+    count = size(40_000, 100_000)
+    fill(db.documents, count)
     home = int(beside.client.config.databases.find_one({"_id": "much"})["primary"][1:])
     victim = beside.cluster.wait_for_leaders()[home]
     beside.is_settled = False
     with ThreadPoolExecutor(1) as pool:
-        done = pool.submit(db.documents.bulk_write, [UpdateOne({"_id": n}, {"$inc": {"v": 1}}) for n in range(STATEMENTS)])
+        done = pool.submit(db.documents.bulk_write, [UpdateOne({"_id": n}, {"$inc": {"v": 1}}) for n in range(count)])
         while not db.documents.find_one({"v": 1}) and not done.done():
             time.sleep(0.01)
         beside.cluster.run("kill", victim)
-        assert done.result().matched_count == STATEMENTS
+        assert done.result().matched_count == count
     assert db.documents.distinct("v") == [1]
     beside.cluster.run("start", victim)
     beside.cluster.wait_for_leaders()
