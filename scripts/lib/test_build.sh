@@ -16,9 +16,19 @@ precompile_headers() {
     "${clang[@]}" -fpch-instantiate-templates "$1.hh" -o "$1"
 }
 
+# place_frontend FOLDER: puts quick_frontend where the driver finds the toolchain's libraries beside it. Fails where the
+# toolchain is laid out otherwise, and the build does without.
+place_frontend() {
+    local real
+    real=$(realpath "$(swift_resources)/../..")
+    [ -x "$real/bin/swift-frontend" ] || return 1
+    mkdir -p "$1/bin" && ln -sfn "$real" "$1/real" && ln -sfn real/lib "$1/lib" && ln -sfn real/share "$1/share" &&
+        cp "$root/scripts/lib/quick_frontend" "$1/bin/swift-frontend"
+}
+
 # build_tests SCRATCH CONFIGURATION
 build_tests() {
-    local flags=() headers resources
+    local flags=() headers toolchain
     if [ "$2" = release ]; then
         # Debug information takes long to make, and an assertion names its file and line without it.
         flags+=(-debug-info-format none)
@@ -26,13 +36,8 @@ build_tests() {
         flags+=(-Xswiftc -no-emit-module-separately-wmo)
         headers=$(realpath -m "$1/headers.pch")
         ! precompile_headers "$headers" || flags+=(-Xcxx -include-pch -Xcxx "$headers")
-        resources=$(swift_resources)
-        if [ -x "$resources/../../bin/swift-frontend" ] && [ -f "$resources/host/lib_InternalSwiftScan.so" ]; then
-            # The driver would look for that library beside the stand-in.
-            local -x SWIFT_DRIVER_SWIFT_FRONTEND_EXEC=$root/scripts/lib/quick_frontend \
-                CAIRN_SWIFT_FRONTEND=$resources/../../bin/swift-frontend \
-                SWIFT_DRIVER_SWIFTSCAN_LIB=$resources/host/lib_InternalSwiftScan.so
-        fi
+        toolchain=$(realpath -m "$1/toolchain")
+        ! place_frontend "$toolchain" || local -x SWIFT_DRIVER_SWIFT_FRONTEND_EXEC=$toolchain/bin/swift-frontend
     fi
     swift build -c "$2" --scratch-path "$1" --build-tests ${flags[@]+"${flags[@]}"}
 }
