@@ -88,9 +88,8 @@ public final class RouterNode: Service {
         try await cancelled.futureResult.get()
         following.cancel()
         await following.value
-        shared.topology.beginShutdown()
-        for loop in loops { await loop.endTopologyWaits() }
         try? await listener.close()
+        await NodeLoop.quiesce(loops, shared)
         await NodeLoop.letClientsGo(of: loops)
         for loop in loops { await loop.stop() }
         for pool in shared.threadPools { try? await pool.shutdownGracefully() }

@@ -57,6 +57,14 @@ extension NodeLoop {
         if !connection.isAnswering, connection.waiting.isEmpty { connection.finish() }
     }
 
+    /// Tells drivers to go elsewhere, and serves them for up to a second more. What they send before they have acted on
+    /// the news would meet a closed connection otherwise, and not every write is tried again.
+    static func quiesce(_ loops: [NodeLoop], _ shared: NodeShared) async {
+        shared.topology.beginShutdown()
+        for loop in loops { await loop.endTopologyWaits() }
+        for _ in 0..<100 where shared.connectionCount.open > 0 { try? await Task.sleep(for: .milliseconds(10)) }
+    }
+
     /// Takes no more requests, and waits about a second at most until the answers to those under way have left.
     static func letClientsGo(of loops: [NodeLoop]) async {
         for _ in 0..<100 {
