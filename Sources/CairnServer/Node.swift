@@ -110,7 +110,8 @@ public final class Node: Service {
         try await configuration.address.http.listen(for: "HTTP") { _ in try await admin.run() }
         shared.logger.info("shutting down", metadata: ["node": "\(configuration.node.rawValue)"])
         for listener in clientListeners { try? await listener.close() }
-        // With its leaderships: peers would try to give them back meanwhile, and take no writes while they try.
+        // The node still leads its groups during this second. Had it handed them over, peers would try to give them
+        // back, and take no writes while they try.
         await NodeLoop.quiesce(loops, shared)
         await drain()
         await NodeLoop.letClientsGo(of: loops)
