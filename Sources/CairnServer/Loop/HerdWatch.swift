@@ -16,6 +16,8 @@ struct HerdWatch {
 
     private var meanNanoseconds: UInt64 = 0
     private var until: UInt64 = 0
+    /// A rush of connections is a herd, too.
+    var rush = RushWatch()
 
     /// Notes a step that was taken from a queue in which so many still wait.
     mutating func noteStep(from began: UInt64, to ended: UInt64, waiting: Int) {
@@ -25,7 +27,7 @@ struct HerdWatch {
         if meanNanoseconds * UInt64(waiting) > Self.workNanosecondsMin { until = ended &+ Self.memoryNanoseconds }
     }
 
-    func hasHerd(at now: UInt64) -> Bool { now < until }
+    func hasHerd(at now: UInt64) -> Bool { now < until || rush.hasRush(at: now) }
 
     /// How long work may keep the loop to itself beside the herd.
     var share: UInt64 { Self.shareNanoseconds * (meanNanoseconds < Self.cheapNanoseconds ? 2 : 1) }

@@ -32,7 +32,7 @@ final class LoopTurns {
     private var waiting: Deque<(givesWay: Bool, work: () -> Void)> = []
     /// Work that runs in the next turn, all of it, ahead of ``waiting``.
     private var forNextTurn: [() -> Void] = []
-    /// Steps of handshakes and closings. All have one place in ``waiting``, so that other work is not behind thousands.
+    /// Steps of connections that come or go. All have one place in ``waiting``, so that no work is behind thousands.
     private var newcomers: Deque<() -> Void> = []
     /// Steps of requests for which a turn had no time. They have one place in ``waiting``, too.
     private var backlog = FairQueue<Lane, () -> Void>()
@@ -200,21 +200,29 @@ final class LoopTurns {
 
     static func noteShortAnswerHere() { unsafe ofThread.currentValue?.noteShortAnswer() }
 
-    /// Runs a step of a connection's handshake or closing on the calling loop: at once, unless the turn is over.
+    /// Notes that a client of the calling loop comes or goes.
+    static func noteConnectionHere() { here?.herdWatch.rush.noteConnection(at: LoopClock.monotonicNanoseconds) }
+
+    /// Runs a step of accepting, of a handshake or of a closing on the calling loop: at once, unless the turn is over
+    /// or there is a rush.
     ///
     /// - Parameter isUrgent: whether it goes ahead of the steps that wait.
     static func admit(isUrgent: Bool, _ step: @escaping () -> Void) {
-        guard let turns = unsafe ofThread.currentValue, turns.isObserved,
-            turns.isOver(now: LoopClock.monotonicNanoseconds) || !turns.newcomers.isEmpty
+        let now = LoopClock.monotonicNanoseconds
+        guard let turns = here, turns.isObserved,
+            turns.isOver(now: now) || !turns.newcomers.isEmpty || turns.herdWatch.rush.hasRush(at: now)
         else { return step() }
         if turns.newcomers.isEmpty { turns.afterOthers(turns.admitSome) }
         if isUrgent { turns.newcomers.prepend(step) } else { turns.newcomers.append(step) }
     }
 
+    /// They have a share of their own, as the backlog has.
     private func admitSome() {
+        let now = LoopClock.monotonicNanoseconds
+        let end = now + share(at: now)
         while let step = newcomers.popFirst() {
             step()
-            if isOver(now: LoopClock.monotonicNanoseconds) { break }
+            if LoopClock.monotonicNanoseconds > end { break }
         }
         if !newcomers.isEmpty { afterOthers(admitSome) }
     }

@@ -42,7 +42,9 @@ extension NodeLoop {
         connection.enqueue(message)
         connection.adjustReading()
         // Otherwise something is under way that goes on with it.
-        if connection.isReady, connection.waiting.count == 1 { proceedInNextTurn(on: connection, in: .arrivals) }
+        guard connection.isReady, connection.waiting.count == 1 else { return }
+        // A routing client's connection carries the calls of many, so the first says nothing about the rest.
+        proceedInNextTurn(on: connection, in: connection.isRouting ? .arrivals : Lane(of: message, shared.commands))
     }
 
     /// The client sends what is no message: it gets the answers that it has a right to, and is let go.

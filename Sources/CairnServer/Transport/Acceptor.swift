@@ -7,6 +7,8 @@ struct Acceptor: Sendable {
     let backlog: Int32
     /// Nil for a port without TLS.
     let door: TLSDoor?
+    /// Whether connections wait when the loop has much to do. Those of peers bring heartbeats, and do not.
+    var isPaced = false
 
     /// - Parameter setUp: sets the options of the port's purpose and adds its handlers, before anything is read. When
     ///   it throws, the connection is closed.
@@ -16,6 +18,11 @@ struct Acceptor: Sendable {
         try await ServerBootstrap(group: group)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .serverChannelOption(.backlog, value: backlog)
+            .serverChannelInitializer { channel in
+                channel.eventLoop.makeCompletedFuture {
+                    if isPaced { try channel.pipeline.syncOperations.addHandler(ArrivalPace()) }
+                }
+            }
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
             .childChannelOption(LargeMessages.unsentBytes, value: LargeMessages.unsentBytesMax)
             .childChannelInitializer { channel in

@@ -16,6 +16,7 @@ final class DeparturePace: ChannelInboundHandler {
     }
 
     static func close(_ context: ChannelHandlerContext) {
+        LoopTurns.noteConnectionHere()
         LoopTurns.admit(isUrgent: false) { if context.channel.isActive { context.close(promise: nil) } }
     }
 
