@@ -41,8 +41,8 @@ extension GroupRequest {
     /// tables everywhere.
     var pauseFactorInBackground: BackgroundPace.PauseFactor? {
         switch operation {
-        case .buildIndex: (busy: 40, idle: 6)
-        case .insert, .adopt: !isOneShortDocument && WriteBody(body).makesWay == true ? (busy: 60, idle: 20) : nil
+        case .buildIndex: (busy: 60, idle: 6)
+        case .insert, .adopt: !isOneShortDocument && WriteBody(body).makesWay == true ? (busy: 90, idle: 20) : nil
         default: nil
         }
     }
