@@ -19,12 +19,12 @@ import Testing
         #expect(!watch.hasHerd(at: now + RushWatch.memoryNanoseconds))
     }
 
-    @Test(arguments: [true, false])
-    func F08_aPacedPortAcceptsBehindTheStepsThatWait(isPaced: Bool) async throws {
+    @Test(arguments: [(.seconds(60), true), (.milliseconds(1), false), (nil, false)] as [(TimeAmount?, Bool)])
+    func F08_aPortAcceptsBehindTheStepsThatWaitUnlessTheyTakeTooLong(pauseMax: TimeAmount?, waits: Bool) async throws {
         let observer = LoopTurns.Observer()
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1, metricsDelegate: observer)
         let eventLoop = group.next()
-        let (count, stepsOfEach) = (40, 20)
+        let (count, stepsOfEach) = (40, 50)
         let stepsWaiting = NIOLoopBoundBox.makeBoxSendingValue((now: 0, most: 0, done: 0), eventLoop: eventLoop)
         let done = eventLoop.makePromise(of: Int.self)
         try await eventLoop.submit {
@@ -33,7 +33,7 @@ import Testing
             for _ in 0..<RushWatch.countMin { turns.herdWatch.rush.noteConnection(at: .max / 2) }
             turns.herdWatch.noteStep(from: 0, to: .max / 2, waiting: 1_000)
         }.get()
-        let port = try await Acceptor(backlog: 64, door: nil, isPaced: isPaced)
+        let port = try await Acceptor(backlog: 64, door: nil, pauseMax: pauseMax)
             .bind(SocketEndpoint(host: "127.0.0.1", port: 0), group: group) { _ in
                 stepsWaiting.value.now += stepsOfEach
                 stepsWaiting.value.most = max(stepsWaiting.value.most, stepsWaiting.value.now)
@@ -55,7 +55,7 @@ import Testing
             return EventLoopFuture.whenAllSucceed(connected, on: eventLoop)
         }.get()
         let most = try await done.futureResult.get()
-        #expect((most <= 8 * stepsOfEach) == isPaced, "\(most) steps waited")
+        #expect((most <= 8 * stepsOfEach) == waits, "\(most) steps waited")
         for channel in clients + [port] { try await channel.close() }
         try await group.shutdownGracefully()
     }

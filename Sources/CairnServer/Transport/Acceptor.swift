@@ -7,8 +7,8 @@ struct Acceptor: Sendable {
     let backlog: Int32
     /// Nil for a port without TLS.
     let door: TLSDoor?
-    /// Whether connections wait when the loop has much to do. Those of peers bring heartbeats, and do not.
-    var isPaced = false
+    /// For how long accepting may pause when the loop has much to do. Nil for peers, who bring heartbeats.
+    var pauseMax: TimeAmount?
 
     /// - Parameter setUp: sets the options of the port's purpose and adds its handlers, before anything is read. When
     ///   it throws, the connection is closed.
@@ -20,7 +20,8 @@ struct Acceptor: Sendable {
             .serverChannelOption(.backlog, value: backlog)
             .serverChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    if isPaced { try channel.pipeline.syncOperations.addHandler(ArrivalPace()) }
+                    guard let pauseMax else { return }
+                    try channel.pipeline.syncOperations.addHandler(ArrivalPace(pauseMax: pauseMax))
                 }
             }
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)

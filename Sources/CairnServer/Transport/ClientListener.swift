@@ -16,7 +16,8 @@ struct ClientListener: Sendable {
     /// Binds the client port.
     func start(on endpoint: SocketEndpoint, group: any EventLoopGroup) async throws -> any Channel {
         // A rush waits in the kernel. This is as much as Linux allows by default (`net.core.somaxconn`).
-        try await Acceptor(backlog: 4096, door: door, isPaced: true).bind(endpoint, group: group) { [self] channel in
+        let acceptor = Acceptor(backlog: 4096, door: door, pauseMax: .milliseconds(10))
+        return try await acceptor.bind(endpoint, group: group) { [self] channel in
             guard connectionCount.open(limit: connectionsMax) else { throw TooManyConnections() }
             channel.closeFuture.whenComplete { [connectionCount] _ in connectionCount.close() }
             if let options = channel.syncOptions { try Self.set(options) }
