@@ -26,9 +26,7 @@ public final class EngineIterator {
 
     /// After so many entries of one key that nobody sees, a search is cheaper than another step.
     private static let stepsMax = 8
-    /// How often one move backward may fail to get ahead. Among keys that are out of order it would for ever. A few
-    /// times are no proof of that, for a writer may insert keys between a search and the step that follows it.
-    private static let setbacksMax = 1_000
+    private var circles = CircleGuard()
 
     /// Whether the last move is not done, because it has passed as many entries as ``IteratorOptions/passedAtOnce``
     /// allows. It stands on nothing then; ``resume()`` goes on with the move.
@@ -149,9 +147,10 @@ public final class EngineIterator {
             saveKey()
             // Former values of its key may stand behind a large one, each in a block of its own: they are not read.
             let isLarge = merged.lentValue.count >= BlockBuilder.largeBytes
-            if isLarge { try merged.seek(to: savedKey.view, 0) } else { try merged.next() }
+            if isLarge { try leap(to: 0) } else { try merged.next() }
         } else {
             isForward = true
+            circles = CircleGuard()
             try merged.seek(to: savedKey.view, 0)
         }
         try findForward(skippingSaved: true)
@@ -165,6 +164,7 @@ public final class EngineIterator {
         if isForward {
             saveKey()
             isForward = false
+            circles = CircleGuard()
             try merged.seek(before: savedKey.view, .max)
         }
         try findBackward()
@@ -189,6 +189,7 @@ public final class EngineIterator {
         standsOnEntry = false
         shownKey = nil
         pause = nil
+        circles = CircleGuard()
     }
 
     private func checkOpen() throws(StorageError) {
@@ -200,6 +201,14 @@ public final class EngineIterator {
 
     private func saveKey() {
         savedKey.replace(keeping: 0, with: merged.key)
+    }
+
+    /// Passes over versions of `savedKey` by a search. `merged` stands on one of them.
+    private func leap(to version: UInt64) throws(StorageError) {
+        guard circles.admitsSearch(for: savedKey.view, forward: isForward) else {
+            throw StorageError(.corruption, "entries out of order", file: merged.file)
+        }
+        try merged.seek(to: savedKey.view, version)
     }
 
     private func isDeleted(_ key: BorrowedBytes, _ entryVersion: UInt64) -> Bool {
@@ -220,7 +229,7 @@ public final class EngineIterator {
                 steps += 1
                 if steps > Self.stepsMax {
                     steps = 0
-                    try merged.seek(to: savedKey.view, 0)
+                    try leap(to: 0)
                 } else {
                     try merged.next()
                 }
@@ -232,7 +241,7 @@ public final class EngineIterator {
                     steps = 0
                     saveKey()
                     isSkipping = false
-                    try merged.seek(to: savedKey.view, version)
+                    try leap(to: version)
                 } else {
                     try merged.next()
                 }
@@ -252,30 +261,24 @@ public final class EngineIterator {
     private func findBackward() throws(StorageError) {
         standsOnEntry = false
         var left = passedAtOnce
-        var setbacks = 0
         while merged.isValid {
             if let lower, lower.withBorrowedBytes({ merged.key.compare($0) < 0 }) { return }
             guard left > 0 else { return pause = .backward }
             saveKey()
             // Backward the versions of a key ascend: the last one that is not too new is what the reader sees.
             var seen: (version: UInt64, kind: EntryKind)?
-            var (steps, order) = (0, 0)
+            var steps = 0
             repeat {
                 steps += 1
                 let isLongHistory = steps > Self.stepsMax
-                if isLongHistory { try merged.seek(to: savedKey.view, version) }
+                if isLongHistory { try leap(to: version) }
                 let isOfKey = !isLongHistory || merged.isValid && merged.key.isEqual(to: savedKey.view)
                 if isOfKey, merged.version <= version {
                     seen = (merged.version, merged.kind)
                     savedValue = merged.kind == .put ? merged.value() : []
                 }
                 if isLongHistory { try merged.seek(before: savedKey.view, .max) } else { try merged.previous() }
-                order = merged.isValid ? Int(merged.key.compare(savedKey.view)) : -1
-                if order > 0 || order == 0 && isLongHistory { setbacks += 1 }
-                guard setbacks < Self.setbacksMax else {
-                    throw StorageError(.corruption, "entries out of order", file: merged.file)
-                }
-            } while order == 0
+            } while merged.isValid && merged.key.isEqual(to: savedKey.view)
             left &-= steps
             if let seen, seen.kind == .put, !isDeleted(savedKey.view, seen.version) {
                 standsOnEntry = true

@@ -13,6 +13,10 @@ import Testing
     private func rewriteManifest(_ disk: SimulatedFileSystem, _ change: (inout ManifestState) -> Void) throws {
         var (state, number) = try #require(try Manifest.read(in: "/e", fileSystem: disk))
         change(&state)
+        try Self.replaceManifest(number, with: state, on: disk)
+    }
+
+    static func replaceManifest(_ number: UInt64, with state: ManifestState, on disk: SimulatedFileSystem) throws {
         let path = FileName.manifest(number).path(in: "/e")
         try disk.remove(path)
         let header = RecordLogHeader(kind: Manifest.kind, number: number, fileID: disk.makeFileID())
