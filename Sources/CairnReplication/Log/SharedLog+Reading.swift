@@ -4,7 +4,7 @@ import CairnRaft
 /// Reading old entries back, from any loop.
 extension SharedLog {
     /// The widest piece of a segment that is read at once.
-    private static let spanBytesMax = 1 << 20
+    static let spanBytesMax = 1 << 20
 
     /// Entries `from ... through`, cut off before `maxBytes` are exceeded, but at least one.
     func read(

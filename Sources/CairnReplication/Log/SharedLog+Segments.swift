@@ -2,7 +2,7 @@ import CairnDefects
 import CairnFiles
 import CairnRaft
 
-/// The life of segments: begun, sealed, copied forward from, recycled.
+/// The life of segments: begun, sealed, given up, recycled.
 extension SharedLog {
     static func segmentName(_ number: UInt32) -> String {
         let digits = String(number)
@@ -119,76 +119,11 @@ extension SharedLog {
         }
     }
 
-    /// Writes again, at the end, what `segment` holds and some group needs: entries, hard states, purge points.
-    ///
-    /// - Returns: false when it has stopped at `bytesMax`; the next call goes on from there.
-    @discardableResult
-    func copyForward(
-        from segment: LogSegment, _ state: inout WriterState, bytesMax: Int = .max
-    ) throws(SharedLogError) -> Bool {
-        var bytesLeft = bytesMax
-        let needed = directory.withLock { directory in
-            directory.groups.filter { group, records in
-                !records.isDestroyed
-                    && (records.hardStateSegment == segment.number || records.baseSegment == segment.number
-                        || records.recordedBase != records.base || segment.live[group] != nil)
-            }
-        }
-        for (group, records) in needed.sorted(by: { $0.key < $1.key }) where bytesLeft > 0 {
-            let moved = segment.live[group] != nil
-            let record = StateRecord(hardState: records.hardState, base: records.base, damage: records.damage)
-            try stageRecord(.state, group, records.incarnation, bytes: StateRecord.byteCount, &state) {
-                record.append(to: &$0)
-            }
-            state.updates.append(.state(group, records.incarnation, record, segment: state.number))
-            guard moved else { continue }
-            for (offset, place) in records.places.enumerated() where place.segment == segment.number {
-                guard bytesLeft > 0 else { break }
-                if try relocate(group, records.incarnation, records.base.index + 1 + offset, place, &state) {
-                    bytesLeft -= max(Int(place.payloadBytes), Self.bytesOfRead)
-                }
-            }
-        }
-        try flush(&state)
-        try sync(&state)
-        return bytesLeft > 0
-    }
-
     /// False once the log has grown by a segment meanwhile, or the disk needs the room.
     private func canCopiesWait(_ state: WriterState) -> Bool { state.reclaimsInTime && hasRoomForSpares }
 
     /// What appends have to write for one step of copying; nothing where it is not cut into steps.
     var priceOfCopy: Int { options.bytesCopiedAtOnceInTime == .max ? 0 : options.bytesCopiedAtOnceInTime }
-
-    /// What the smallest entry counts for: each is a read of its own.
-    static let bytesOfRead = 8 << 10
-
-    /// - Returns: false when the entry cannot be read.
-    private func relocate(
-        _ group: GroupID, _ incarnation: UInt32, _ index: LogIndex, _ place: EntryPlace, _ state: inout WriterState
-    ) throws(SharedLogError) -> Bool {
-        guard let entry = try? read([place], of: group).first, entry.index == index else {
-            // The damage is this group's alone; the others' records move on.
-            directory.withLock { directory in
-                guard directory.groups[group]?.incarnation == incarnation else { return }
-                directory.groups[group]!.damage = GroupDamage(
-                    file: directoryPath + "/" + Self.segmentName(place.segment), offset: place.offset,
-                    hardStateIsLost: false, reason: "entry \(index) cannot be read")
-            }
-            return false
-        }
-        let bytes = EntryRecord.headBytes + entry.payload.count
-        try stageRecord(.relocatedEntry, group, incarnation, bytes: bytes, &state) {
-            EntryRecord.append(entry, to: &$0)
-        }
-        let end = state.segment.nextPosition
-        let offset = end - UInt64(recordBytes(bodyBytes: bytes, state))
-        let target = EntryPlace(
-            term: entry.term, segment: state.number, offset: offset, payloadBytes: entry.payload.count,
-            isSealed: state.segment.cipher != nil)
-        state.updates.append(.relocated(group, incarnation, index, target))
-        return true
-    }
 
     /// Takes `segment` out of the log and keeps its file as a spare. False if it is needed after all.
     func release(_ segment: LogSegment, _ state: inout WriterState) throws(SharedLogError) -> Bool {
@@ -239,13 +174,13 @@ extension SharedLog {
     /// - Parameter isBusy: whether the next batch is expected soon, and would wait behind the zeros.
     func prepareSpare(isBusy: Bool) -> Bool {
         writer.withLock { state in
-            guard options.fillsAhead, state.failure == nil else { return false }
+            guard options.fillsAhead, state.failure == nil, state.spares.isEmpty else { return false }
             let step = isBusy ? zerosDue(state) : Self.zerosAtOnce
             guard step > 0 else { return false }
             state.zerosEarned -= min(state.zerosEarned, step)
             do throws(FileError) {
                 if state.filling == nil {
-                    guard state.spares.isEmpty, hasRoomForSpares else { return false }
+                    guard hasRoomForSpares else { return false }
                     state.sparesMade += 1
                     let path = directoryPath + "/" + Self.sparePrefix + String(state.sparesMade)
                     // Past the page cache: nobody reads the zeros, and a write that comes waits while pages are found.
@@ -286,7 +221,10 @@ extension SharedLog {
     /// those are enough. Filled in one go, it would delay every commit meanwhile.
     private func zerosDue(_ state: WriterState) -> UInt64 {
         let (filled, written) = (state.filling?.bytes ?? 0, state.segment.position)
-        guard state.spares.isEmpty, filled < written + written / 8 else { return 0 }
+        // An old segment that is being emptied will be the spare, and costs no zeros. If it is not by the middle of
+        // this one, twice what appends write is still enough.
+        if state.reclaimsSince != nil, written < options.segmentBytes / 2 { return 0 }
+        guard filled < written + written / 8 else { return 0 }
         let isFarBehind = filled + UInt64(options.segmentBytes / 4) < written
         if isFarBehind, state.zerosEarned >= Self.zerosAtOnce { return Self.zerosAtOnce }
         return state.zerosEarned >= Self.zerosOfShortStep ? Self.zerosOfShortStep : 0

@@ -331,23 +331,24 @@ import Testing
 
     @Test func F10_anAppendWaitsForFewOfTheSmallEntriesThatAnOldSegmentHolds() throws {
         var options = LogWorkload.options()
+        options.segmentBytes = 16 << 10
         options.bytesCopiedAtOnce = 2 * SharedLog.bytesOfRead
         let log = try open(options)
         let (idle, busy) = (log.open(GroupID(1)), log.open(GroupID(2)))
-        try commit(log, idle) { idle.append(entries(1...12, term: 1, size: 4), to: &$0) }
-        try commit(log, busy) { busy.append(entries(1...40, term: 1, size: 700), to: &$0) }
+        try commit(log, idle) { idle.append(entries(1...96, term: 1, size: 4), to: &$0) }
+        try commit(log, busy) { busy.append(entries(1...40, term: 1, size: 7_000), to: &$0) }
         try commit(log, busy) { busy.purge(through: LogIndex(39), in: &$0) }
         #expect(log.statistics.segments >= 20)
         var steps = 0
         while steps < 100, log.reclaimMore() { steps += 1 }
         #expect((3...6).contains(steps) && log.statistics.segments <= 3)
         disk.killProcess()
-        #expect(try all(open().open(GroupID(1))) == entries(1...12, term: 1, size: 4))
+        #expect(try all(open().open(GroupID(1))) == entries(1...96, term: 1, size: 4))
     }
 
     @Test(arguments: [false, true]) func F02_anOldSegmentIsCopiedSlowlyUnlessTheLogGrows(grows: Bool) throws {
         var options = LogWorkload.options()
-        options.bytesCopiedAtOnceInTime = SharedLog.bytesOfRead
+        options.bytesCopiedAtOnceInTime = SharedLog.bytesOfEntry
         let log = try open(options)
         let (idle, busy) = (log.open(GroupID(1)), log.open(GroupID(2)))
         try commit(log, idle) { idle.append(entries(1...12, term: 1, size: 4), to: &$0) }
@@ -362,7 +363,7 @@ import Testing
     }
 
     @Test(arguments: [false, true]) func F03_appendsPayForCopiesOutOfAnOldSegment(hasGaps: Bool) throws {
-        // One for each entry, less what was saved up.
+        // One for eight entries, which count as much as a read, less what was saved up.
         #expect(try (40...64).contains(appendsUntilAnOldSegmentGoes(hasGaps: hasGaps, isDiskNearlyFull: false)))
     }
 
@@ -376,7 +377,7 @@ import Testing
         options.bytesCopiedAtOnceInTime = 4 * SharedLog.bytesOfRead
         let log = try open(options)
         let (idle, busy) = (log.open(GroupID(1)), log.open(GroupID(2)))
-        try commit(log, idle) { idle.append(entries(1...60, term: 1, size: 4), to: &$0) }
+        try commit(log, idle) { idle.append(entries(1...480, term: 1, size: 4), to: &$0) }
         try commit(log, busy) { busy.append(entries(1...40, term: 1, size: 20_000), to: &$0) }
         try commit(log, busy) { busy.purge(through: LogIndex(39), in: &$0) }
         if isDiskNearlyFull { disk.fill(leaving: UInt64(options.segmentBytes)) }
@@ -387,8 +388,45 @@ import Testing
             while hasGaps, log.reclaimMore(isBusy: true) {}
         }
         disk.killProcess()
-        #expect(try all(open(options).open(GroupID(1))) == entries(1...60, term: 1, size: 4))
+        #expect(try all(open(options).open(GroupID(1))) == entries(1...480, term: 1, size: 4))
         return last - 40
+    }
+
+    /// - Parameter between: the bytes that another group has written between two entries.
+    @Test(arguments: [(0, 1), (4_000, 4), (9_000, 8)])
+    func entriesThatLieCloseTogetherAreCopiedTogether(between: Int, steps expected: Int) throws {
+        var options = LogWorkload.options()
+        options.segmentBytes = 1 << 20
+        options.bytesCopiedAtOnceInTime = 8 * SharedLog.bytesOfRead
+        let log = try open(options)
+        let (idle, busy) = (log.open(GroupID(1)), log.open(GroupID(2)))
+        for index in 1...60 as ClosedRange<UInt64> {
+            try commit(log, idle) { idle.append(entries(index...index, term: 1), to: &$0) }
+            try commit(log, busy) { busy.append(entries(index...index, term: 1, size: between), to: &$0) }
+        }
+        try commit(log, busy) { busy.append(entries(61...63, term: 1, size: 600_000), to: &$0) }
+        try commit(log, busy) { busy.purge(through: LogIndex(62), in: &$0) }
+        var steps = 0
+        while steps < 100, try disk.exists("raft/" + SharedLog.segmentName(1)) {
+            _ = log.reclaimMore()
+            steps += 1
+        }
+        // The purge may have paid for the first step.
+        #expect((expected - 1...expected).contains(steps))
+        disk.killProcess()
+        #expect(try all(open(options).open(GroupID(1))) == entries(1...60, term: 1))
+    }
+
+    @Test func A33_ofNeighboursThatAreCopiedOnlyTheDamagedOneStaysBehind() throws {
+        let log = try open()
+        let (idle, busy) = (log.open(GroupID(1)), log.open(GroupID(2)))
+        try commit(log, idle) { idle.append(entries(1...9, term: 1), to: &$0) }
+        let place = try #require(log.directory.withLock { $0.groups[GroupID(1)]?.places[4] })
+        try disk.flipBit(0, ofByte: Int(place.offset) + 40, in: "raft/" + SharedLog.segmentName(1))
+        try commit(log, busy) { busy.append(entries(1...10, term: 1, size: 700), to: &$0) }
+        try commit(log, busy) { busy.purge(through: LogIndex(9), in: &$0) }
+        #expect(log.statistics.oldestSegmentHolders == [GroupID(1): place.recordBytes])
+        #expect(log.groups[GroupID(1)]??.reason == "entry 5 cannot be read" && log.groups[GroupID(2)] == .some(nil))
     }
 
     @Test func purgedEntriesAreCompactedAndTermsBeforeThemKnown() throws {

@@ -15,6 +15,8 @@ import Testing
 
     init() throws {
         options.segmentBytes = 4 << 20
+        options.segmentsBeforeCopying = 1
+        options.bytesCopiedAtOnceInTime = 256 << 10
         log = try SharedLog.open(directory: "raft", fileSystem: disk, options: options)
         group = log.open(GroupID(1))
     }
@@ -53,6 +55,50 @@ import Testing
     @Test func itTakesALongStepWhenShortAppendsHaveLeftItNoTime() throws {
         for _ in 0..<20 { try append(bytes: 100 << 10) }
         #expect(try log.prepareSpare(isBusy: true) && spareBytes() == 1 << 20)
+    }
+
+    /// Begins the second segment. In the first, another group keeps 4,000 small entries, which take 16 steps to copy.
+    private func leaveASegmentToCopyFrom() throws {
+        let other = log.open(GroupID(2))
+        var batch = LogBatch(id: 1)
+        other.append(
+            (1...4_000).map { Entry(term: Term(1), index: LogIndex($0), kind: .normal, payload: [1]) }, to: &batch)
+        try log.append([batch])
+        try append(bytes: 7 << 19)
+        try append(bytes: 1 << 19)
+        try purge()
+    }
+
+    private func purge() throws {
+        var batch = LogBatch(id: group.lastIndex.rawValue + 1)
+        group.purge(through: group.lastIndex, in: &batch)
+        try log.append([batch])
+    }
+
+    @Test func noneIsBegunWhileAnOldSegmentIsAboutToBecomeOne() throws {
+        try leaveASegmentToCopyFrom()
+        for _ in 0..<8 {
+            try append(bytes: 100 << 10)
+            while log.reclaimMore(isBusy: true) || log.prepareSpare(isBusy: true) {}
+        }
+        #expect(try log.statistics.segments == 2 && spareBytes() == 0)
+    }
+
+    @Test func oneIsFilledAfterAllIfTheOldSegmentTakesTooLong() throws {
+        try leaveASegmentToCopyFrom()
+        for _ in 0..<32 {
+            try append(bytes: 100 << 10)
+            while log.prepareSpare(isBusy: true) {}
+        }
+        #expect(try log.statistics.segments == 2 && spareBytes() >= 3 << 20)
+    }
+
+    @Test func oneThatWasBegunRestsWhileAnOldSegmentCanTakeItsPlace() throws {
+        #expect(log.prepareSpare())
+        try leaveASegmentToCopyFrom()
+        while log.reclaimMore() {}
+        let before = try spareBytes()
+        #expect(try before == options.segmentBytes + 1 << 20 && !log.prepareSpare() && spareBytes() == before)
     }
 
     @Test func anIdleLogFillsAllOfIt() throws {
