@@ -1,7 +1,7 @@
 # Sourced by the scripts: what Debian packages they need, and how they get there.
 
-# install_packages build|test|demo|compare|faults|bench-NAME: makes sure that the Debian packages for that purpose are installed. Where it may
-# not install them it prints the one command that does, and fails.
+# install_packages build|test|demo|compare|faults|hot-functions|bench-NAME: makes sure that the Debian packages for that
+# purpose are installed. Where it may not install them it prints the one command that does, and fails.
 install_packages() {
     local wanted=(libpcre2-dev libsnappy-dev libssl-dev zlib1g-dev) missing=() package
     case $1 in
@@ -18,6 +18,7 @@ install_packages() {
     bench-transactions) wanted+=(python3 postgresql etcd-server nghttp2-client) ;;
     bench-instructions) wanted+=(python3 python3-venv binutils valgrind) ;;
     bench-storage) wanted+=(python3 rocksdb-tools) ;;
+    hot-functions) wanted+=(python3 linux-perf) ;;
     bench-groups | bench-growth | bench-background | bench-security | bench-streams) wanted+=(python3 python3-venv) ;;
     faults)
         wanted+=(python3 python3-venv)
