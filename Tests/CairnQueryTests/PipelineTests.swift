@@ -136,6 +136,16 @@ import Testing
         #expect(code { _ = try Pipeline(parsing: [json(stage)]) } == ErrorCode(expected), "\(stage)")
     }
 
+    /// Sixteen fields are found with one walk, and the others one by one.
+    @Test func aGroupTakesMoreFieldsThanOneWalkFinds() throws {
+        let names = (0..<20).map { "f\($0)" } + [String(repeating: "n", count: 100)]
+        let sums = Document(names.map { ($0, ["$sum": .text("$" + $0)]) })
+        let pipeline = try Pipeline(parsing: [["$group": .document(sums.appending("_id", "$f3"))]])
+        let document = Document(names.enumerated().reversed().map { ($1, Value($0)) })
+        let expected = Document([("_id", Value(3))] + names.enumerated().map { ($1, Value(2 * $0)) })
+        #expect(try pipeline.makeExecutor().run([document, document]).map(Value.document) == [.document(expected)])
+    }
+
     @Test func memoryIsBounded() throws {
         var context = QueryContext()
         context.memoryBytesMax = 10_000

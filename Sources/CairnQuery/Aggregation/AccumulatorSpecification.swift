@@ -227,10 +227,10 @@ struct AccumulatorSpecification: Sendable {
         }
     }
 
-    /// The name of the field whose value a document contributes, if it is no more than that.
-    var topLevelField: BSONString? {
+    /// The expression whose value a document contributes, if it contributes no more than that.
+    var plainInput: ExpressionProgram? {
         if case .ranked = kind { return nil }
-        return input.topLevelField
+        return input
     }
 
     /// What the document contributes to the accumulator.

@@ -34,7 +34,8 @@ struct GroupSpecification: Sendable {
 final class GroupRunner: BlockingRunner {
     private let specification: GroupSpecification
     private let columns: [Column]
-    private let idField: BSONString?
+    private let idSource: Source
+    private let fields: FieldFinder
     private let isMerge: Bool
     private let bytesMax: Int
     /// Groups whose ids it holds for equal are one, under the id that came first.
@@ -49,33 +50,41 @@ final class GroupRunner: BlockingRunner {
     private var runs: SpilledRuns<Value>?
     private var merge: RunMerge<Value>?
 
-    /// An accumulator's specification, as a reference: copying one for every document would be most of the work.
-    private final class Column {
-        let specification: AccumulatorSpecification
-        let name: BSONString
-        /// The field whose value it takes, if it takes no more than that.
-        let field: BSONString?
+    /// Where the id or an accumulator gets its value from. Trivial, so that no reference is counted for a document.
+    private enum Source {
+        /// By its number in ``fields``.
+        case field(Int)
+        case integer(Int32)
+        case expression
+
+        init(field: BSONString?, _ fields: inout FieldFinder) {
+            self = field.flatMap { fields.add($0) }.map(Source.field) ?? .expression
+        }
+    }
+
+    private struct Column {
+        let source: Source
         let grows: Bool
 
-        init(_ specification: AccumulatorSpecification) {
-            self.specification = specification
-            name = specification.name
-            field = specification.topLevelField
+        init(_ specification: AccumulatorSpecification, isMerge: Bool, _ fields: inout FieldFinder) {
             grows = specification.grows
-        }
-
-        @inline(__always)
-        func input(of document: Document) throws(QueryError) -> Value? {
-            if let field { return try document.metered(field) }
-            return try specification.input(of: document)
+            if isMerge {
+                source = .expression
+            } else if case .int32(let number)?? = specification.plainInput?.constant {
+                source = .integer(number)
+            } else {
+                source = Source(field: specification.plainInput?.topLevelField, &fields)
+            }
         }
     }
 
     init(_ specification: GroupSpecification, _ upstream: StageRunner, _ context: QueryContext) {
         self.specification = specification
-        columns = specification.accumulators.map { Column($0) }
-        idField = specification.id.topLevelField
-        isMerge = specification.role == .merge
+        let isMerge = specification.role == .merge
+        var fields = FieldFinder()
+        idSource = Source(field: isMerge ? "_id" : specification.id.topLevelField, &fields)
+        columns = specification.accumulators.map { Column($0, isMerge: isMerge, &fields) }
+        (self.isMerge, self.fields) = (isMerge, fields)
         bytesMax = context.groupBytesMax
         collation = context.collation
         share = MemoryShare(context.memory)
@@ -116,7 +125,9 @@ final class GroupRunner: BlockingRunner {
     }
 
     override func take(_ document: Document) throws(QueryError) {
-        let id = try id(of: document)
+        let found = fields.places(in: document)
+        if found.passed >= 64 { try WorkMeter.pass(found.passed >> 2) }
+        let id = try id(of: document, found)
         let width = columns.count
         // A few accumulators are within what each document counts for.
         if width > 4 { try WorkMeter.pass(4 * width) }
@@ -130,13 +141,13 @@ final class GroupRunner: BlockingRunner {
             let kept = id.compacted()
             places[key ?? kept] = place
             ids.append(kept)
-            for column in columns { accumulators.append(try column.specification.makeAccumulator(group: id)) }
+            for column in specification.accumulators { accumulators.append(try column.makeAccumulator(group: id)) }
             bytes += MemorySize.of(id) + 64 + width * 96
         }
         let count = specification.takesCounted ? EqualDocuments.count(of: document) : 1
         let (columns, accumulators) = (columns, accumulators)
         let own = accumulators.span.extracting(place * width..<(place + 1) * width)
-        try add(document, count, to: own, columns.span)
+        try add(document, found, count, to: own, columns.span)
         guard bytes <= bytesMax else { return try spillGroups() }
         do throws(QueryError) { try share.hold(bytes) } catch {
             // Others hold what this one may not.
@@ -146,12 +157,10 @@ final class GroupRunner: BlockingRunner {
     }
 
     @inline(__always)
-    private func id(of document: Document) throws(QueryError) -> Value {
+    private func id(of document: Document, _ found: FieldFinder.Places) throws(QueryError) -> Value {
         let value: Value?
-        if isMerge {
-            value = document["_id"]
-        } else if let idField {
-            value = document[idField]
+        if case .field(let number) = idSource {
+            value = found.value(number, in: document)
         } else {
             value = try specification.id.evaluate(document)
         }
@@ -163,22 +172,34 @@ final class GroupRunner: BlockingRunner {
     /// Hands a document to the accumulators of its group, one for each column.
     @inline(__always)
     private func add(
-        _ document: Document, _ count: Int, to accumulators: Span<Accumulator>, _ columns: Span<Column>
+        _ document: Document, _ found: FieldFinder.Places, _ count: Int, to accumulators: Span<Accumulator>,
+        _ columns: Span<Column>
     ) throws(QueryError) {
         for index in columns.indices {
-            let before = columns[index].grows ? accumulators[index].byteCount : 0
-            if isMerge {
-                if let partial = document[columns[index].name] { try accumulators[index].merge(partial) }
-            } else {
-                try accumulators[index].add(try columns[index].input(of: document), times: count)
+            let accumulator = accumulators[index]
+            let before = accumulator.byteCount
+            switch columns[index].source {
+            case .field(let number): try accumulator.add(found.value(number, in: document), times: count)
+            case .integer(let number): try accumulator.add(.int32(number), times: count)
+            case .expression: try add(document, count, to: accumulator, at: index)
             }
             guard columns[index].grows else { continue }
-            bytes += accumulators[index].byteCount - before
+            bytes += accumulator.byteCount - before
             // One document may give each of thousands of accumulators a large value.
             if bytes > Pipeline.documentBytesMax, bytes / 3 > bytesMax {
                 throw spill == nil ? Self.memoryExceeded("$group", bytesMax) : groupTooLarge
             }
         }
+    }
+
+    @inline(never)
+    private func add(
+        _ document: Document, _ count: Int, to accumulator: Accumulator, at index: Int
+    ) throws(QueryError) {
+        let all = specification.accumulators
+        let columns = all.span
+        guard isMerge else { return try accumulator.add(try columns[index].input(of: document), times: count) }
+        if let partial = document[columns[index].name] { try accumulator.merge(partial) }
     }
 
     /// Writes partial results of all groups out, and forgets them.
