@@ -151,6 +151,7 @@ struct CachedLookups {
             return
         }
         readers.append(reader)
+        if asksFilter { for index in own { reader.prefetchFilter(wanted[index].hash) } }
         let hasTombstones = table.description.rangeTombstones > 0
         for index in own where table.mayHave(wanted[index].key) {
             let place = try place(of: index, in: reader, readers.count &- 1, hasTombstones, asksFilter)

@@ -1,3 +1,5 @@
+import CPrefetch
+
 /// Which keys a table may hold: never wrong when it says no, wrong once in a hundred times when it says yes.
 ///
 /// A blocked Bloom filter (Putze, Sanders, Singler 2007): the hash chooses a line of 64 bytes and some bits in it, so a
@@ -40,6 +42,17 @@ struct BloomFilter: Sendable {
                 bits >>= 9
             }
             return true
+        }
+    }
+
+    /// Has the processor fetch what ``mayContain(_:)`` reads. Behind the header, a line lies in two of its own.
+    @inline(__always)
+    func prefetch(_ hash: UInt64) {
+        let start = Self.headerBytes &+ Self.line(hash, lineCount) &* Self.lineBytes
+        bytes.withBorrowedBytes { view in
+            // Safety: nothing is read.
+            unsafe cairn_prefetch(view.base + start)
+            unsafe cairn_prefetch(view.base + start + (Self.lineBytes - 1))
         }
     }
 

@@ -120,6 +120,10 @@ final class TableReader: Sendable {
     /// Whether there may be an entry of the key with this hash.
     func mayHave(_ hash: UInt64) -> Bool { filter?.mayContain(hash) ?? true }
 
+    /// Has the processor fetch what ``mayHave(_:)`` reads.
+    @inline(__always)
+    func prefetchFilter(_ hash: UInt64) { filter?.prefetch(hash) }
+
     /// The block that `key` would be in, by the index; nil when all entries come before it.
     @inline(__always)
     func findBlock(_ key: BorrowedBytes, _ version: UInt64) throws(StorageError) -> BlockHandle? {
