@@ -174,7 +174,12 @@ extension SharedLog {
     /// - Parameter isBusy: whether the next batch is expected soon, and would wait behind the zeros.
     func prepareSpare(isBusy: Bool) -> Bool {
         writer.withLock { state in
-            guard options.fillsAhead, state.failure == nil, state.spares.isEmpty else { return false }
+            guard options.fillsAhead, state.failure == nil else { return false }
+            guard state.spares.isEmpty else {
+                // One that rests half filled is not looked at below. A log that has no room is soon idle.
+                if !isBusy, state.filling != nil, !hasRoomForSpares { giveUpFilling(&state) }
+                return false
+            }
             let step = isBusy ? zerosDue(state) : Self.zerosAtOnce
             guard step > 0 else { return false }
             state.zerosEarned -= min(state.zerosEarned, step)
@@ -197,12 +202,16 @@ extension SharedLog {
                 state.spares.append(path)
                 try file.close()
             } catch {
-                // It was a convenience; without it, segments grow as they are written.
-                if let path = state.filling?.path { try? fileSystem.remove(path) }
-                state.filling = nil
+                giveUpFilling(&state)
             }
             return false
         }
+    }
+
+    /// A spare is a convenience; without it, segments grow as they are written.
+    private func giveUpFilling(_ state: inout WriterState) {
+        if let path = state.filling?.path { try? fileSystem.remove(path) }
+        state.filling = nil
     }
 
     private static let zerosAtOnce: UInt64 = 1 << 20

@@ -115,6 +115,14 @@ import Testing
         #expect(try !log.prepareSpare() && spareBytes() == 0)
     }
 
+    @Test func oneThatRestsGoesWhenTheDiskHasFilled() throws {
+        #expect(log.prepareSpare())
+        try leaveASegmentToCopyFrom()
+        while log.reclaimMore() {}
+        disk.fill(leaving: UInt64(options.segmentBytes))
+        #expect(try !log.prepareSpare() && spareBytes() == options.segmentBytes)
+    }
+
     @Test func aLogGoesOnInOneThatACrashHasLeftShort() throws {
         try append(bytes: 100)
         while log.prepareSpare(isBusy: true) {}
