@@ -114,6 +114,9 @@ extension RaftCore {
     public var appliedIndex: LogIndex { log.applied }
     public var lastIndex: LogIndex { log.last.index }
 
+    /// Entries up to here are committed, and this node has nobody to send them to: it does not lead, or all have them.
+    package var deliveredIndex: LogIndex { peers.reduce(log.committed) { min($0, $1.match) } }
+
     /// Everything at once, for operators and tests.
     public var status: RaftStatus {
         RaftStatus(

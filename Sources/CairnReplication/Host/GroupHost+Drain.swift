@@ -88,7 +88,7 @@ extension GroupHost {
         if left > 0 { (replica.unapplied, replica.lacksRoom) = (Array(entries.suffix(left)), failure != nil) }
         statistics.entriesApplied += UInt64(entries.count - left)
         if left < entries.count { replica.core.applied(to: applied) }
-        replica.log.applied(through: applied)
+        replica.log.applied(through: applied, delivered: replica.core.deliveredIndex)
         if let failure {
             replica.nextApplyAttempt = now + options.spaceReadingNanoseconds
             onGroupFailure?(failure)

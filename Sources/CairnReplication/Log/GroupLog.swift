@@ -40,6 +40,10 @@ public final class GroupLog: RaftLogStorage {
     /// How many times its size the cache may have for their sake: room for the largest entry, of 64 MiB, and those
     /// behind it. Else every replica would read it back from the disk, on its loop.
     private static let unappliedFactor = 20
+    /// Entries up to here are applied and sent. Only a change of leader can make anybody ask for them again.
+    private var settledIndex = LogIndex.zero
+    /// They stay in this part of the cache only, so that new entries get memory which the processor still has at hand.
+    private static let settledDivisor = 16
 
     init(log: SharedLog, group: GroupID, records: GroupRecords, cacheBytesMax: Int) {
         self.log = log
@@ -146,8 +150,11 @@ public final class GroupLog: RaftLogStorage {
 
     /// Entries up to `index` are applied. Later ones stay in memory for a while although they do not fit, or the loop
     /// would read each large entry back from the disk as soon as it is written.
-    func applied(through index: LogIndex) {
+    ///
+    /// - Parameter delivered: No follower waits for an entry up to this one.
+    func applied(through index: LogIndex, delivered: LogIndex = .zero) {
         appliedIndex = index
+        settledIndex = min(index, delivered)
         evict()
     }
 
@@ -211,7 +218,9 @@ public final class GroupLog: RaftLogStorage {
 
     /// Gives up the oldest entries in memory, as far as the disk has them, until the rest fits.
     private func evict() {
-        while cacheBytes > cacheBytesMax, let oldest = cache.first, oldest.index <= persistedIndex {
+        let settledBytesMax = cacheBytesMax / Self.settledDivisor
+        while cacheBytes > settledBytesMax, let oldest = cache.first, oldest.index <= persistedIndex {
+            if oldest.index > settledIndex, cacheBytes <= cacheBytesMax { return }
             if let appliedIndex, oldest.index > appliedIndex, cacheBytes / Self.unappliedFactor < cacheBytesMax {
                 return
             }

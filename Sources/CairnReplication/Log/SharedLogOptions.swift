@@ -25,6 +25,7 @@ public struct SharedLogOptions: Sendable {
     /// Files kept for recycling.
     public var sparesMax = 2
     /// Recent entries kept in memory for each group; entries that are not durable yet are kept whatever they take.
+    /// Those that are applied and that no follower waits for get a sixteenth of it.
     public var cacheBytesPerGroup = 4 << 20
 
     /// Deliberate bugs, for tests.

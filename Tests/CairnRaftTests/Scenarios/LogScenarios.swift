@@ -28,6 +28,19 @@ import Testing
         return cluster.network.filter { $0.from == NodeID(2) }.map(\.kind)
     }
 
+    @Test func anEntryIsDeliveredOnceEveryFollowerHasIt() throws {
+        let cluster = TestCluster.led(3)
+        let before = cluster[1].lastIndex
+        cluster.isolate(3)
+        let written = try cluster.propose(1, "for two").index
+        cluster.run(milliseconds: 200)
+        #expect(cluster[1].commitIndex == written && cluster[1].deliveredIndex == before)
+        #expect(cluster[2].deliveredIndex == written)
+        cluster.heal()
+        cluster.run(milliseconds: 500)
+        #expect(cluster[1].deliveredIndex == written)
+    }
+
     @Test func A04_anEntryOfAnOlderTermDoesNotCommitByCounting() throws {
         // n1 leads term 1 and has an entry that nobody else has. n3 reigns in term 2 with a tail that nobody has.
         let cluster = TestCluster.led(5)

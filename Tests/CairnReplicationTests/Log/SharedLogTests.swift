@@ -314,6 +314,24 @@ import Testing
         #expect(isTheSameMemory)
     }
 
+    @Test(arguments: [(applied: 40, delivered: 40, kept: 37), (40, 10, 11), (20, 40, 21), (40, 0, 1)])
+    func entriesStayInMemoryWhileSomebodyWaitsForThem(applied: UInt64, delivered: UInt64, kept: Int) throws {
+        var options = LogWorkload.options()
+        let written = entries(1...40, term: 1, size: 200)
+        options.cacheBytesPerGroup = 64 * written[0].chargedBytes
+        let log = try open(options)
+        let group = log.open(GroupID(1))
+        try commit(log, group) { group.append(written, to: &$0) }
+        group.applied(through: LogIndex(applied), delivered: LogIndex(delivered))
+        let found = try all(group)
+        let inMemory = written.indices.filter { offset in
+            let (given, read) = (written[offset].payload, found[offset].payload)
+            return given.span.isIdentical(to: read.span)
+        }
+        #expect(found == written)
+        #expect(inMemory == Array(kept - 1..<40))
+    }
+
     @Test func F12_anAppendWaitsForOneOldSegmentAndTheOthersGoLater() throws {
         var options = LogWorkload.options()
         options.segmentsReclaimedAtOnce = 1
