@@ -66,6 +66,7 @@ let package = Package(
         .target(name: "CPreemption"),
         .target(name: "CPrefetch"),
         .target(name: "CShortSeal", dependencies: ["COpenSSL"]),
+        .target(name: "CCryptoLifetime", dependencies: ["COpenSSL"]),
 
         // Deliberate bugs for the tests of the tests. A release build has none of them.
         .target(
@@ -81,7 +82,7 @@ let package = Package(
         .target(
             name: "CairnFiles",
             dependencies: [
-                "CCRC32C", "CDirectIO", "COpenSSL", "CShortSeal", "CSnappy",
+                "CCRC32C", "CCryptoLifetime", "CDirectIO", "COpenSSL", "CShortSeal", "CSnappy",
                 .product(name: "SystemPackage", package: "swift-system"),
             ],
             swiftSettings: swiftSettings),
@@ -99,11 +100,13 @@ let package = Package(
             // Collations are those of the ICU that comes with the toolchain.
             linkerSettings: [.linkedLibrary("_FoundationICU")]),
         .target(
-            name: "CairnSecurity", dependencies: ["COpenSSL", "CairnBSON", "CairnQuery"], swiftSettings: swiftSettings,
+            name: "CairnSecurity", dependencies: ["CCryptoLifetime", "COpenSSL", "CairnBSON", "CairnQuery"],
+            swiftSettings: swiftSettings,
             // For SASLprep.
             linkerSettings: [.linkedLibrary("_FoundationICU")]),
         .target(
-            name: "CairnProtocol", dependencies: ["COpenSSL", "CairnBSON", "CairnIdentifiers", "CairnQuery"],
+            name: "CairnProtocol",
+            dependencies: ["CCryptoLifetime", "COpenSSL", "CairnBSON", "CairnIdentifiers", "CairnQuery"],
             swiftSettings: swiftSettings),
         .target(
             name: "CairnDatabase",
