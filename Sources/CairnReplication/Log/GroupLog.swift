@@ -40,7 +40,7 @@ public final class GroupLog: RaftLogStorage {
     /// How many times its size the cache may have for their sake: room for the largest entry, of 64 MiB, and those
     /// behind it. Else every replica would read it back from the disk, on its loop.
     private static let unappliedFactor = 20
-    /// Entries up to here are applied and sent. Only a change of leader can make anybody ask for them again.
+    /// Entries up to here are applied and sent. They are needed again only under a new leader, or for a new replica.
     private var settledIndex = LogIndex.zero
     /// They stay in this part of the cache only, so that new entries get memory which the processor still has at hand.
     private static let settledDivisor = 16
