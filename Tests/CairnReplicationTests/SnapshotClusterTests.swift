@@ -51,7 +51,7 @@ struct SnapshotClusterTests {
         try cluster.run(milliseconds: 100)
         host.hasIdleProcessors = true
         try cluster.run(milliseconds: 4_000)
-        #expect(host.snapshotSpeed == full / 16)
+        #expect(host.snapshotSpeed == full / 48)
         try cluster.run(milliseconds: 1_100)
         #expect(host.snapshotSpeed == full)
     }

@@ -50,7 +50,7 @@ struct SnapshotSpeedTests {
         host.hasIdleProcessors = false
         try replaceThirdNode(in: cluster.groups)
         let begun = senders
-        try #require(try cluster.run(limit: 60_000) { cluster.isPlaced })
+        try #require(try cluster.run(limit: 180_000) { cluster.isPlaced })
         #expect(begun.map(\.acknowledged) == begun.map(\.totalBytes))
         try cluster.expectLevel()
     }
@@ -80,7 +80,7 @@ struct SnapshotSpeedTests {
     @Test func F12_aMoveLeavesMoreToClientsThanARepair() throws {
         host.hasIdleProcessors = false
         try replaceThirdNode(in: cluster.groups)
-        #expect(host.snapshotSpeed == Self.bytesPerSecond / 16)
+        #expect(host.snapshotSpeed == Self.bytesPerSecond / 48)
         cluster.nodes[2].kill()
         #expect(try cluster.run(limit: 1_000) { host.snapshotSpeed == Self.bytesPerSecond / 8 })
         #expect(!senders.isEmpty)

@@ -72,7 +72,8 @@ extension GroupHost {
         if isUrgent || hasVitalSnapshot { return options.snapshotBytesPerSecond * 4 }
         guard now < snapshotsAreSlowUntil else { return options.snapshotBytesPerSecond }
         let isRepair = active.contains { !$0.senders.isEmpty && lacksVoter($0) }
-        return options.snapshotBytesPerSecond / (isRepair ? 8 : 16)
+        // A group with all its voters is at no risk while it waits, so its clients come first.
+        return options.snapshotBytesPerSecond / (isRepair ? 8 : 48)
     }
 
     /// Whether a group that is led here has a majority only with those that it sends snapshots. To leave room for its
