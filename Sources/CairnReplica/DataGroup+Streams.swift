@@ -10,6 +10,8 @@ extension DataGroup {
         /// When the log is looked over next, by the monotonic clock.
         var trimsAt: UInt64 = 0
         var oldest: Version?
+        /// Whether another thread opens its tables.
+        var isOpening = false
     }
 
     private static let eventsPatienceNanoseconds: UInt64 = 5_000_000_000
@@ -87,6 +89,10 @@ extension DataGroup {
 
     /// To be called about once a second. What cannot be done now is done the next time.
     func keepChangeLog() {
+        if database.hasChangeLog, !changeLog.isOpening, let readers, let open = database.openingOfChangeLog() {
+            changeLog.isOpening = true
+            readers.run(open) { [weak self] in self?.changeLog.isOpening = false }
+        }
         guard database.isLeading else { return }
         if group == .meta || options.recordsAllChanges, database.lacksRecordingOfAll(context) {
             execute(GroupRequest(.record, collection: .system, body: RecordBody([.cluster]).document)) { _ in }

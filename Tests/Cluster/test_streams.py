@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from bson import Timestamp
-from conftest import Cluster
+from conftest import Cluster, raw_command
 from pymongo.collation import Collation
 from pymongo.errors import OperationFailure
 from timing import in_time
@@ -62,6 +62,18 @@ def metric(cluster, name):
             lines = page.read().decode().splitlines()
         values += [int(line.split()[-1]) for line in lines if line.startswith(name)]
     return values
+
+
+def flushing(cluster, complaint):
+    """Has all nodes write their tables before each round. Only tables count towards a log's bytes, and a node that is
+    behind at one round may lead at the next."""
+    deadline = time.monotonic() + 60
+    while True:
+        in_time(time.monotonic() < deadline, complaint)
+        for address in cluster.addresses:
+            assert raw_command(address, {"fsync": 1, "$db": "admin"})["ok"]
+        yield
+        time.sleep(0.2)
 
 
 def test_each_kind_of_write_is_an_event_and_what_changes_nothing_is_none(c):
@@ -417,6 +429,18 @@ def test_cairn_watch_prints_lines_and_goes_on_after_one(db, cluster):
         assert "hex" in third.communicate(timeout=60)[1] and third.returncode == 1
 
 
+def test_a_log_is_measured_on_nodes_that_never_read_it(cluster, db):
+    db.command("create", "c", placement="single")
+    (shard,) = db.command("collStats", "c")["shards"]
+    name = f'cairn_change_log_bytes{{group="{shard[1:]}"}}'
+    db.c.watch().close()
+    before = min(metric(cluster, name))
+    db.c.insert_many({"noise": os.urandom(10_000)} for _ in range(200))
+    for _ in flushing(cluster, "a node does not count its records"):
+        if sum(size > before + 1_500_000 for size in metric(cluster, name)) == 3:
+            break
+
+
 @pytest.fixture(scope="module")
 def recording_cluster():
     settings = {"RECORD": "always", "KEEP_SECONDS": "100", "KEEP_BYTES": str(1 << 20)}
@@ -462,13 +486,9 @@ def test_a_log_stays_within_its_bytes_and_says_so_to_who_has_fallen_out(
         old = stream.resume_token
     for _ in range(30):
         db.c.insert_many({"noise": os.urandom(10_000)} for _ in range(20))
-    for number in (1, 2, 3):
-        cluster.node(number).admin.command("fsync")
-    deadline = time.monotonic() + 60
     with pytest.raises(OperationFailure) as raised:
-        while time.monotonic() < deadline:
+        for _ in flushing(cluster, "the log was not trimmed"):
             db.c.watch(resume_after=old).close()
-            time.sleep(0.2)
     assert raised.value.code == HISTORY_LOST
     assert min(metric(cluster, "cairn_change_log_keep_bytes")) == 1 << 20
     with db.c.watch() as stream:

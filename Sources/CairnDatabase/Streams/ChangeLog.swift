@@ -8,6 +8,11 @@ enum ChangeLog {
 
     static func key(_ position: ChangePosition) -> [UInt8] { prefix + position.bytes }
 
+    /// The bounds of all records after a version.
+    static func keys(after version: Version) -> (from: ArraySlice<UInt8>, to: ArraySlice<UInt8>) {
+        (key(ChangePosition(after: version))[...], SystemKey.prefixEnd(.change)[...])
+    }
+
     @inline(__always)
     static func contains(_ key: ArraySlice<UInt8>) -> Bool { SystemKey.contains(key) && key.starts(with: prefix) }
 

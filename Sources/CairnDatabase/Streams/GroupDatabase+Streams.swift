@@ -74,8 +74,22 @@ extension GroupDatabase {
     public var changeLogBytes: UInt64 { changeLogBytes(after: catalog.changeLosses.trimmed) }
 
     private func changeLogBytes(after version: Version) -> UInt64 {
-        let (from, to) = (ChangeLog.key(ChangePosition(after: version)), SystemKey.prefixEnd(.change))
-        return (try? engine.estimateTableBytes(from: from[...], to: to[...], mode: .cacheOnly)) ?? 0
+        let (from, to) = ChangeLog.keys(after: version)
+        return (try? engine.estimateTableBytes(from: from, to: to, mode: .cacheOnly)) ?? 0
+    }
+
+    /// What opens the tables at the ends of the change log, for another thread to do; nil when they are open. Until
+    /// then their part of the log counts as nothing, and on a follower no read may ever open them.
+    package func openingOfChangeLog() -> (@Sendable () -> Void)? {
+        let (from, to) = ChangeLog.keys(after: changesTrimmed)
+        do throws(StorageError) {
+            // Unlike an estimate of bytes, this one fails where a table is not open.
+            _ = try engine.estimateEntries(from: from, to: to, mode: .cacheOnly)
+            return nil
+        } catch {
+            guard error.code == .wouldNeedDisk else { return nil }
+            return { [engine] in _ = try? engine.estimateTableBytes(from: from, to: to) }
+        }
     }
 
     /// Whether anything was ever recorded here.
