@@ -13,6 +13,8 @@ import sys
 import tempfile
 import threading
 import time
+import urllib.error
+import urllib.request
 import weakref
 
 import bson
@@ -144,6 +146,21 @@ class Cluster:
             time.sleep(0.1)
         raise Late(f"no leader for every group after {seconds} s: {leaders}")
 
+    def wait_until_ready(self, seconds=60):
+        """Waits until each node has answered `/readyz` with 200. Groups have leaders before a node that was just
+        started has heard of them or caught up."""
+        deadline = time.monotonic() + seconds
+        for number in range(1, self.size + 1):
+            while True:
+                try:
+                    urllib.request.urlopen(f"http://127.0.0.1:{self.base + 999 + number}/readyz", timeout=20).close()
+                    break
+                except urllib.error.HTTPError as error:
+                    with error:
+                        assert error.code == 503
+                        in_time(time.monotonic() < deadline, f"node {number}: {error.read().decode()}")
+                time.sleep(0.1)
+
     def wait_for_times(self):
         """Waits until each node of a new cluster names the times of its writes.
 
@@ -176,7 +193,7 @@ class Cluster:
         return found
 
     def mend(self):
-        """Everything up, nothing cut."""
+        """Everything up, nothing cut, nobody behind."""
         states = self.run("status").splitlines()
         for number in range(1, self.size + 1):
             if " state=up " not in states[number - 1]:
@@ -184,6 +201,7 @@ class Cluster:
                 self.run("start", number)
         self.run("heal")
         self.wait_for_leaders()
+        self.wait_until_ready()
 
     def close_clients(self, first=0):
         """Those from number `first` on, all at once: a driver that knows that its node is gone looks for another one for a while,

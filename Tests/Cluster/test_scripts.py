@@ -88,7 +88,8 @@ def test_help_reads_well_and_a_bad_configuration_names_file_key_and_fix(cluster,
 def test_probes_metrics_and_page_answer(cluster):
     base = f"http://127.0.0.1:{cluster.base + 1000}"
     assert urllib.request.urlopen(f"{base}/healthz").status == 200
-    assert urllib.request.urlopen(f"{base}/readyz").status == 200
+    # Not with one question: a group has no leader for a moment when it goes back to a node that was restarted.
+    cluster.wait_until_ready()
     assert "cairn_raft_commit_index{group=\"0\"}" in urllib.request.urlopen(f"{base}/metrics").read().decode()
     assert "Cairn, node 1 of 3" in urllib.request.urlopen(base).read().decode()
 
