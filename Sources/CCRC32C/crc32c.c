@@ -1,6 +1,6 @@
 #include "CCRC32C.h"
 
-/// One table of the byte-at-a-time algorithm, for processors without the instruction.
+/// Bit by bit, for processors without the instruction.
 static uint32_t portable(uint32_t crc, const unsigned char *bytes, size_t length) {
     for (size_t i = 0; i < length; i++) {
         crc ^= bytes[i];
@@ -63,21 +63,30 @@ static uint32_t accelerated(uint32_t crc, const unsigned char *bytes, size_t len
     return crc;
 }
 static int has_instruction(void) { return __builtin_cpu_supports("sse4.2"); }
-#elif defined(__aarch64__) && defined(__ARM_FEATURE_CRC32)
-#include <arm_acle.h>
+#elif defined(__aarch64__) && (defined(__linux__) || defined(__ARM_FEATURE_CRC32))
 #include <string.h>
+
+#if defined(__ARM_FEATURE_CRC32)
+static int has_instruction(void) { return 1; }
+#else
+#include <sys/auxv.h>
+/// Compilers for Linux aim at ARMv8.0, where the instruction is optional, so the kernel is asked.
+static int has_instruction(void) { return (getauxval(AT_HWCAP) & HWCAP_CRC32) != 0; }
+#endif
+
+/// By the compiler's builtins: `arm_acle.h` may hide its names unless the whole file is compiled for the instruction.
+__attribute__((target("crc")))
 static uint32_t accelerated(uint32_t crc, const unsigned char *bytes, size_t length) {
     while (length >= 8) {
         uint64_t word;
         memcpy(&word, bytes, 8);
-        crc = __crc32cd(crc, word);
+        crc = __builtin_arm_crc32cd(crc, word);
         bytes += 8;
         length -= 8;
     }
-    while (length-- > 0) crc = __crc32cb(crc, *bytes++);
+    while (length-- > 0) crc = __builtin_arm_crc32cb(crc, *bytes++);
     return crc;
 }
-static int has_instruction(void) { return 1; }
 #else
 #define accelerated portable
 static int has_instruction(void) { return 0; }

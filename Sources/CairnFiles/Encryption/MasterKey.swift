@@ -4,15 +4,16 @@ public struct MasterKey: Sendable {
 
     let bytes: [UInt8]
 
-    /// A key of the operator's: 64 hexadecimal digits, with white space around them at most, or 32 raw bytes.
+    /// A key of the operator's: 64 hexadecimal digits, with white space around them at most, or 32 raw bytes. A byte
+    /// order mark before either is no part of it.
     ///
     /// - Throws: ``FileError`` with code `unsupported` that names `source`.
     public init(_ contents: [UInt8], source: String) throws(FileError) {
-        if contents.count == Self.byteCount {
-            bytes = contents
+        var digits = contents.count == Self.byteCount ? contents[...] : contents.trimmingPrefix([0xEF, 0xBB, 0xBF])
+        if digits.count == Self.byteCount {
+            bytes = Array(digits)
             return
         }
-        var digits = contents[...]
         while let first = digits.first, Self.isSpace(first) { digits.removeFirst() }
         while let last = digits.last, Self.isSpace(last) { digits.removeLast() }
         let values = digits.compactMap { Character(UnicodeScalar($0)).hexDigitValue }

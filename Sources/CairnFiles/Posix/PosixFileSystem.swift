@@ -32,6 +32,13 @@ public struct PosixFileSystem: FileSystem {
         return file
     }
 
+    /// Has the file, which is made if it is missing, take so many bytes of the disk. Nothing is written or synced.
+    package func allocate(_ path: String, bytes: Int) throws(FileError) {
+        let descriptor = try Descriptor(path, O_RDWR | O_CREAT, .create)
+        defer { try? descriptor.close() }
+        try descriptor.allocate(bytes)
+    }
+
     public func createStream(_ path: String) throws(FileError) -> any WritableFile {
         if let file = try PosixStreamFile.create(path) { return file }
         return try create(path, preallocate: 0)

@@ -50,28 +50,48 @@ public struct RecordLogWriter: Sendable {
             try file.close()
             file = try fileSystem.openForOverwriting(temporary)
         }
-        return try begin(file, from: temporary, as: path, header: header, compresses, in: fileSystem)
+        let cipher = fileSystem.keyring?.makeCipher(fileID: header.fileID)
+        return try begin(file, from: temporary, as: path, header: header, cipher, compresses, in: fileSystem)
     }
 
     /// Makes a new record log in the place of the file at `spare`, whose contents count for nothing and whose name goes.
     ///
-    /// Rewriting blocks that exist needs no journal commit per sync, which is why segments are recycled.
+    /// Rewriting blocks that exist needs no journal commit per sync, which is why segments are recycled. A spare of
+    /// another key is emptied first: a file's header tells under which key all of its bytes are.
     ///
     /// - Parameter syncsEachWrite: as for ``create(_:header:preallocate:syncsEachWrite:in:)``.
     public static func recycle(
         _ spare: String, as path: String, header: RecordLogHeader, syncsEachWrite: Bool = false,
         compresses: Bool = false, in fileSystem: some FileSystem
     ) throws(FileError) -> RecordLogWriter {
+        let cipher = fileSystem.keyring?.makeCipher(fileID: header.fileID)
+        if let cipher, try holdsRecords(spare, notUnder: cipher.label.keyID, in: fileSystem) {
+            let stale = try fileSystem.openForWriting(spare)
+            try stale.truncate(to: 0)
+            try stale.synchronizeData()
+            try stale.close()
+        }
         let file =
             syncsEachWrite ? try fileSystem.openForOverwriting(spare) : try fileSystem.openForWriting(spare)
-        return try begin(file, from: spare, as: path, header: header, compresses, in: fileSystem)
+        return try begin(file, from: spare, as: path, header: header, cipher, compresses, in: fileSystem)
+    }
+
+    /// Whether a spare may have records in it that are in the clear, or under another data key than this one.
+    package static func holdsRecords(
+        _ spare: String, notUnder keyID: UInt64, in fileSystem: some FileSystem
+    ) throws(FileError) -> Bool {
+        let file = try fileSystem.open(spare)
+        let head = try file.read(at: 0, upTo: RecordLogHeader.byteCount)
+        try file.close()
+        // One that was only filled ahead has no header.
+        guard head.contains(where: { $0 != 0 }) else { return false }
+        return (try? RecordLogHeader(decoding: head[...], path: spare))?.cipher.keyID != keyID
     }
 
     private static func begin(
         _ file: any WritableFile, from temporary: String, as path: String, header: RecordLogHeader,
-        _ compresses: Bool, in fileSystem: some FileSystem
+        _ cipher: FileCipher?, _ compresses: Bool, in fileSystem: some FileSystem
     ) throws(FileError) -> RecordLogWriter {
-        let cipher = fileSystem.keyring?.makeCipher(fileID: header.fileID)
         var header = header
         header.cipher = cipher?.label ?? .none
         try file.write(header.encoded(), at: 0)
