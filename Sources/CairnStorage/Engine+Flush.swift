@@ -64,6 +64,7 @@ extension Engine {
         memory.noteFreeze(writer.active.byteCount)
         writer.active = fresh
         transientBytes.store(0, ordering: .relaxed)
+        passedInMemory.store(0, ordering: .relaxed)
         writer.activeSegments = []
         view.withLock { $0 = ReadView(active: fresh, frozen: [frozen] + $0.frozen, tables: $0.tables) }
     }

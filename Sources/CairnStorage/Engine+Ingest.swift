@@ -157,6 +157,8 @@ extension Engine {
         var edit = ManifestEdit()
         edit.mark = mark
         edit.version = version
+        gaps.beginWriteAnywhere()
+        defer { gaps.endWrite() }
         try install(edit, added: added, removed: [])
         writer.mark = mark
         writer.version = version

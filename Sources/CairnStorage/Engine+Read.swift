@@ -112,8 +112,12 @@ extension Engine {
         lower: ArraySlice<UInt8>? = nil, upper: ArraySlice<UInt8>? = nil, at version: Version? = nil,
         options: IteratorOptions = IteratorOptions()
     ) throws(StorageError) -> EngineIterator {
+        let state = gaps.state
         let view = try readView(version)
-        let at = version?.rawValue ?? lastVersionValue.load(ordering: .acquiring)
+        let last = lastVersionValue.load(ordering: .acquiring)
+        let at = version?.rawValue ?? last
+        // Below the horizon a key may have come and gone without a trace.
+        let gapWalk = GapWalk(state, version: at, since: max(min(at, last), view.tables.horizon))
         let lower = lower.map { Array($0) }
         let upper = upper.map { Array($0) }
         noteReads(of: Self.keysPerSearch, in: view)
@@ -122,7 +126,7 @@ extension Engine {
         let covering = RangeTombstones(tombstones)
         return EngineIterator(
             engine: self, view: view, children: children, tombstones: covering, lower: lower, upper: upper, version: at,
-            passedAtOnce: options.passedAtOnce)
+            isAtLast: at >= last, gaps: gapWalk, passedAtOnce: options.passedAtOnce)
     }
 
     /// What a walk over `lower ..< upper` merges, the newest first: memtables, and the tables that `isWanted`.

@@ -92,6 +92,8 @@ extension Engine {
             for (batch, version) in late { try append(batch, version, writer.mark, &writer) }
             try append(batch, version, mark, &writer)
         }
+        if sorted == nil { gaps.beginWrite(batch, late: late) } else { gaps.beginWriteAnywhere() }
+        defer { gaps.endWrite() }
         if let sorted {
             writer.active = sorted.memtable
             view.withLock { $0 = ReadView(active: sorted.memtable, frozen: $0.frozen, tables: $0.tables) }

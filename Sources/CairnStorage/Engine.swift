@@ -34,6 +34,9 @@ public final class Engine: Sendable {
     let lookups = LookupCounts()
     /// Keys that were looked for in tables of level 0 beyond the first, each counted for each, since level 0 was last merged.
     let readsOfLevel0 = Atomic<UInt64>(0)
+    /// Deletions of the active memtable that walks have passed; see ``DeletionSurvey``.
+    let passedInMemory = Atomic<UInt64>(0)
+    let gaps = KnownGaps()
     let work = Monitor(WorkState())
     let janitor: FileJanitor
     let retention: Mutex<RetentionState>
@@ -218,6 +221,9 @@ struct WorkState {
     var isLevel0PaidFor = false
     /// The state in which ``Engine/reclaimSpace()`` last looked at the range deletions in memory.
     var deletionsWeighedAt: (version: UInt64, flushedMark: UInt64) = (0, 0)
+    /// A ``DeletionSurvey`` waits or runs.
+    var isSurveying = false
+    var surveyedMemtable: DeletionSurvey.MemtableState?
     /// The log's next segment is being made.
     var isPreparing = false
     var isClosing = false

@@ -27,6 +27,12 @@ public final class EngineIterator {
     /// After so many entries of one key that nobody sees, a search is cheaper than another step.
     private static let stepsMax = 8
     private var circles = CircleGuard()
+    private var gaps: GapWalk
+    /// Whether no entry was newer than its version when it was made.
+    private let isAtLast: Bool
+    /// Deletions that it has passed, and how many of them the engine is told of at a time.
+    private var deletions: UInt64 = 0
+    private static let deletionsPerNote: UInt64 = 64
 
     /// Whether the last move is not done, because it has passed as many entries as ``IteratorOptions/passedAtOnce``
     /// allows. It stands on nothing then; ``resume()`` goes on with the move.
@@ -42,8 +48,10 @@ public final class EngineIterator {
 
     init(
         engine: Engine, view: ReadView, children: [InternalIterator], tombstones: RangeTombstones, lower: [UInt8]?,
-        upper: [UInt8]?, version: UInt64, passedAtOnce: Int
+        upper: [UInt8]?, version: UInt64, isAtLast: Bool, gaps: GapWalk, passedAtOnce: Int
     ) {
+        self.isAtLast = isAtLast
+        self.gaps = gaps
         self.passedAtOnce = max(1, passedAtOnce)
         self.engine = engine
         self.view = view
@@ -190,6 +198,7 @@ public final class EngineIterator {
         shownKey = nil
         pause = nil
         circles = CircleGuard()
+        gaps.endRow()
     }
 
     private func checkOpen() throws(StorageError) {
@@ -205,10 +214,34 @@ public final class EngineIterator {
 
     /// Passes over versions of `savedKey` by a search. `merged` stands on one of them.
     private func leap(to version: UInt64) throws(StorageError) {
-        guard circles.admitsSearch(for: savedKey.view, forward: isForward) else {
+        try admitSearch(for: savedKey.view)
+        try merged.seek(to: savedKey.view, version)
+    }
+
+    private func admitSearch(for key: BorrowedBytes) throws(StorageError) {
+        guard circles.admitsSearch(for: key, forward: isForward) else {
             throw StorageError(.corruption, "entries out of order", file: merged.file)
         }
-        try merged.seek(to: savedKey.view, version)
+    }
+
+    /// Notes that the reader does not see `savedKey`, and leaps over the gap that it lies in, if one is known.
+    ///
+    /// - Parameter deletion: the version of the key's deletion; nil where a range deletion covers it.
+    /// - Returns: whether `merged` has moved.
+    @inline(__always)
+    private func leapsOverGap(deletion: UInt64?) throws(StorageError) -> Bool {
+        if let deletion {
+            deletions &+= 1
+            if deletions.isMultiple(of: Self.deletionsPerNote) {
+                engine.notePassed(Self.deletionsPerNote, deletionsLike: savedKey.view, at: deletion, in: view.tables)
+            }
+        }
+        guard let end = gaps.pass(savedKey.view, forward: isForward) else { return false }
+        try end.withBorrowedBytes { end throws(StorageError) in
+            try admitSearch(for: end)
+            if isForward { try merged.seek(to: end, .max) } else { try merged.seek(before: end, .max) }
+        }
+        return true
     }
 
     private func isDeleted(_ key: BorrowedBytes, _ entryVersion: UInt64) -> Bool {
@@ -222,7 +255,7 @@ public final class EngineIterator {
         var left = passedAtOnce
         let (merged, savedKey) = (merged, savedKey)
         while merged.isValid {
-            if let upper, upper.withBorrowedBytes({ merged.key.compare($0) >= 0 }) { return }
+            if let upper, upper.withBorrowedBytes({ merged.key.compare($0) >= 0 }) { break }
             guard left > 0 else { return pause = .forward(isSkipping: isSkipping) }
             left &-= 1
             if isSkipping, merged.key.isEqual(to: savedKey.view) {
@@ -236,6 +269,7 @@ public final class EngineIterator {
                 continue
             }
             if merged.version > version {
+                gaps.endRow()
                 steps += 1
                 if steps > Self.stepsMax {
                     steps = 0
@@ -249,25 +283,27 @@ public final class EngineIterator {
             }
             if merged.kind == .put, !isDeleted(merged.key, merged.version) {
                 standsOnEntry = true
-                return
+                break
             }
             saveKey()
             isSkipping = true
             steps = 0
-            try merged.next()
+            if try !leapsOverGap(deletion: merged.kind == .put ? nil : merged.version) { try merged.next() }
         }
+        gaps.endRow()
     }
 
     private func findBackward() throws(StorageError) {
         standsOnEntry = false
         var left = passedAtOnce
         while merged.isValid {
-            if let lower, lower.withBorrowedBytes({ merged.key.compare($0) < 0 }) { return }
+            if let lower, lower.withBorrowedBytes({ merged.key.compare($0) < 0 }) { break }
             guard left > 0 else { return pause = .backward }
             saveKey()
             // Backward the versions of a key ascend: the last one that is not too new is what the reader sees.
             var seen: (version: UInt64, kind: EntryKind)?
             var steps = 0
+            var mayHaveNewer = false
             repeat {
                 steps += 1
                 let isLongHistory = steps > Self.stepsMax
@@ -277,13 +313,20 @@ public final class EngineIterator {
                     seen = (merged.version, merged.kind)
                     savedValue = merged.kind == .put ? merged.value() : []
                 }
+                if isLongHistory ? !isAtLast : merged.version > version { mayHaveNewer = true }
                 if isLongHistory { try merged.seek(before: savedKey.view, .max) } else { try merged.previous() }
             } while merged.isValid && merged.key.isEqual(to: savedKey.view)
             left &-= steps
             if let seen, seen.kind == .put, !isDeleted(savedKey.view, seen.version) {
                 standsOnEntry = true
-                return
+                break
+            }
+            if let seen, !mayHaveNewer {
+                _ = try leapsOverGap(deletion: seen.kind == .put ? nil : seen.version)
+            } else {
+                gaps.endRow()
             }
         }
+        gaps.endRow()
     }
 }

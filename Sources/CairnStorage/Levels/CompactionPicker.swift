@@ -113,30 +113,35 @@ struct CompactionPicker {
         return nil
     }
 
-    /// Something that gets smaller by being rewritten: range deletions, many deletions or old versions that nobody sees.
+    /// Something that gets smaller by being rewritten: what is mostly garbage, or a ``DeletionSurvey`` has marked.
     private func garbageCollection(
         _ set: TableSet, _ retained: RetainedVersions, beside running: CompactionClaims
     ) -> Compaction? {
         for level in 0..<TableSet.levelCount {
             for table in set.levels[level] {
-                let description = table.description
-                guard retained.isSeenByAll(description.largestVersion) else { continue }
-                let garbage = description.deletions + description.superseded
-                // Level 0 is merged soon anyway, and all of it at once. Beside new documents it has as many former
-                // versions of short records, such as counters, for which that would not pay.
-                let share = Double(garbage) / Double(max(1, description.entries))
-                guard description.rangeTombstones > 0 || share > (level == 0 ? 0.75 : 0.5) else { continue }
-                let compaction =
-                    if level == 0 {
-                        compactionOfLevel0(set)
-                    } else if set.overlaps(table.range, below: level) {
-                        compaction(of: table, at: level, set)
-                    } else {
-                        Compaction(inputs: [(level, table)], outputLevel: level)
-                    }
+                guard table.isWorthMerging.load(ordering: .relaxed) || Self.isMostlyGarbage(table, level, retained)
+                else { continue }
+                let compaction = collection(of: table, at: level, set)
                 if running.allow(compaction) { return compaction }
             }
         }
         return nil
+    }
+
+    private static func isMostlyGarbage(_ table: Table, _ level: Int, _ retained: RetainedVersions) -> Bool {
+        let description = table.description
+        guard retained.isSeenByAll(description.largestVersion) else { return false }
+        let garbage = description.deletions + description.superseded
+        // Level 0 is merged soon anyway, and all of it at once. Beside new documents it has as many former
+        // versions of short records, such as counters, for which that would not pay.
+        let share = Double(garbage) / Double(max(1, description.entries))
+        return description.rangeTombstones > 0 || share > (level == 0 ? 0.75 : 0.5)
+    }
+
+    /// What brings the deletions of a table a level nearer to what they hide, or drops them where nothing lies below.
+    func collection(of table: Table, at level: Int, _ set: TableSet) -> Compaction {
+        if level == 0 { return compactionOfLevel0(set) }
+        if set.overlaps(table.range, below: level) { return compaction(of: table, at: level, set) }
+        return Compaction(inputs: [(level, table)], outputLevel: level)
     }
 }

@@ -6,6 +6,11 @@ import Synchronization
 /// Views and iterators share it. When a compaction has replaced it and the last of them lets go, its file is removed.
 final class Table: Sendable {
     let description: TableDescription
+    /// What a ``DeletionSurvey`` knows of it: what its deletions hide, how many of them walks have passed, and whether
+    /// the two pay for a merge.
+    let finding = Mutex<DeletionSurvey.Finding?>(nil)
+    let passedDeletions = Atomic<UInt64>(0)
+    let isWorthMerging = Atomic(false)
     private let opened = Mutex<TableReader?>(nil)
     private let isObsolete = Atomic<Bool>(false)
     private let path: String
