@@ -49,11 +49,11 @@ struct FieldPath: Sendable, Hashable, CustomStringConvertible {
         self.components = components
     }
 
-    /// What stands between the dots. Most paths have none, and to go through characters takes long.
+    /// What stands between the dots. Most paths have none.
     /// Of too many parts, the first that is too much has all the rest.
     static func parts(of path: String) -> [Substring] {
         guard path.utf8.contains(UInt8(ascii: ".")) else { return [path[...]] }
-        return path.split(separator: ".", maxSplits: depthMax, omittingEmptySubsequences: false)
+        return path.splitAtDots(maxSplits: depthMax)
     }
 
     /// A path as filters take it: an empty component is a field with an empty name there.

@@ -164,6 +164,12 @@ enum ArrayOrder: Sendable {
     case wholes(isDescending: Bool, Collation?)
     case fields(SortSpecification)
 
+    /// What ``sorted(_:counting:)`` keeps for each value.
+    var bytesOfKey: Int {
+        guard case .fields(let specification) = self else { return Growth.bytesOfElement }
+        return (1 + specification.parts.count) * Growth.bytesOfElement
+    }
+
     /// - Parameter count: how the steps are counted.
     func sorted(_ values: [Value], counting count: (Int) throws(QueryError) -> Void) throws(QueryError) -> [Value] {
         var places = Array(values.indices)

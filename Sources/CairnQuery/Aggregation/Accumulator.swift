@@ -298,7 +298,7 @@ final class MergeObjectsAccumulator: Accumulator {
                 "$mergeObjects requires object inputs, but input \(brief: value) is of type \(value.type.alias)")
         }
         try WorkMeter.pass((merged.byteCount + document.byteCount) >> 2)
-        merged = ExpressionOperators.merge(merged, document)
+        merged = try ExpressionOperators.merge(merged, document)
         byteCount = 64 + merged.byteCount
     }
     override func partial() -> Value { .document(merged) }

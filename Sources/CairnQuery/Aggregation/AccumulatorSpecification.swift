@@ -264,7 +264,7 @@ extension ExpressionOperators {
         nary { (values) throws(QueryError) in
             let accumulator = make()
             if values.count == 1, case .array(let array)? = values[0] {
-                for element in array { try accumulator.add(element) }
+                try add(array, to: accumulator)
             } else {
                 for value in values { try accumulator.add(value) }
             }
@@ -280,8 +280,23 @@ extension ExpressionOperators {
             }
             let limit = try AccumulatorSpecification.count(values[1])
             let accumulator = SeveralAccumulator(kind: kind, limit: limit, collation: collation)
-            for element in array { try accumulator.add(element) }
+            try add(array, to: accumulator, keeping: limit)
             return accumulator.result()
+        }
+    }
+
+    /// - Parameters:
+    ///   - count: how many of the elements the accumulator keeps at most.
+    ///   - bytes: what each of those takes.
+    private static func add(
+        _ array: BSONArray, to accumulator: Accumulator, keeping count: Int = 0, bytes: Int = Growth.bytesOfMember
+    ) throws(QueryError) {
+        var growth = Growth()
+        for (place, element) in array.enumerated() {
+            // Decimals take far longer than other numbers.
+            if case .decimal128 = element { try WorkMeter.pass(8) }
+            if place < count { try growth.keep(bytes) }
+            try accumulator.add(element)
         }
     }
 
@@ -301,7 +316,7 @@ extension ExpressionOperators {
             }
             let accumulator = PercentileAccumulator(ranks: ranks, isSingle: isMedian)
             if case .array(let array)? = values[0] {
-                for element in array { accumulator.add(element) }
+                try add(array, to: accumulator, keeping: .max, bytes: MemoryLayout<Double>.stride)
             } else {
                 accumulator.add(values[0])
             }

@@ -53,7 +53,7 @@ struct FieldNeeds {
     }
 
     private mutating func need(_ path: String) {
-        let name = BSONString(path.prefix { $0 != "." })
+        let name = BSONString(path.beforeDot)
         guard !given.contains(name), paths.insert(path).inserted else { return }
         if known.insert(name).inserted { names.append(name) }
     }

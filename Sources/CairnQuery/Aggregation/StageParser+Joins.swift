@@ -225,7 +225,7 @@ extension StageParser {
             switch element.value {
             case .string(let text):
                 guard text.hasPrefix("$$") else { continue }
-                if names.contains(String(text.string.dropFirst(2).prefix { $0 != "." })) { return true }
+                if names.contains(String(text.string.beforeDot.dropFirst(2))) { return true }
             case .document(let inner): if mentions(names, in: inner) { return true }
             case .array(let inner): if mentions(names, in: inner.document) { return true }
             default: break

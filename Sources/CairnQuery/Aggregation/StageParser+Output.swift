@@ -25,7 +25,7 @@ extension StageParser {
         guard !collection.isEmpty else {
             throw QueryError(.invalidNamespace, "Invalid $out target namespace, '\(collection)'")
         }
-        guard !collection.hasPrefix("system.") else {
+        guard !collection.isBelow("system") else {
             throw QueryError(ErrorCode(17385), "Can't $out to special collection: \(collection)")
         }
         if let database, ["admin", "config", "local"].contains(database) {
@@ -91,7 +91,7 @@ extension StageParser {
         if let database = target.database, ["admin", "config", "local"].contains(database) {
             throw QueryError(ErrorCode(31320), "Cannot $merge to internal database: \(database)")
         }
-        guard !target.collection.hasPrefix("system.") else {
+        guard !target.collection.isBelow("system") else {
             throw QueryError(ErrorCode(31319), "Cannot $merge to special collection: \(target.collection)")
         }
         return target

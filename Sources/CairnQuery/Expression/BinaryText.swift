@@ -66,13 +66,22 @@ enum BinaryText: String {
             return Self.base64.bytes(of: (text.map(Self.inOtherAlphabet) + padding)[...])
         case .utf8: return Array(text)
         case .hex:
-            let digits = text.compactMap { Character(Unicode.Scalar($0)).hexDigitValue.map(UInt8.init) }
+            let digits = text.compactMap(Self.value(ofHexDigit:))
             guard digits.count == text.count, digits.count.isMultiple(of: 2) else { return nil }
             return stride(from: 0, to: digits.count, by: 2).map { digits[$0] << 4 | digits[$0 + 1] }
         case .uuid:
             let parts = text.prefix(37).split(separator: UInt8(ascii: "-"), omittingEmptySubsequences: false)
             return parts.map(\.count) == [8, 4, 4, 4, 12] ? Self.hex.bytes(of: ArraySlice(parts.joined())) : nil
         case .auto: return nil
+        }
+    }
+
+    private static func value(ofHexDigit digit: UInt8) -> UInt8? {
+        switch Unicode.Scalar(digit) {
+        case "0"..."9": digit - UInt8(ascii: "0")
+        case "a"..."f": digit - UInt8(ascii: "a") + 10
+        case "A"..."F": digit - UInt8(ascii: "A") + 10
+        default: nil
         }
     }
 

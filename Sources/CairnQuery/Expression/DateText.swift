@@ -11,6 +11,7 @@ enum DateText {
     static func check(_ format: String, forReading: Bool) throws(QueryError) {
         var letters = format[...]
         while let character = letters.popFirst() {
+            try WorkMeter.pass(1)
             guard character == "%" else { continue }
             guard let letter = letters.popFirst() else {
                 throw QueryError(ErrorCode(18535), "Unmatched '%' at end of format string")
@@ -22,7 +23,8 @@ enum DateText {
     }
 
     /// - Precondition: ``check(_:forReading:)`` let the format pass.
-    static func format(_ milliseconds: Int64, _ format: String, zone: Zone) -> String {
+    static func format(_ milliseconds: Int64, _ format: String, zone: Zone) throws(QueryError) -> String {
+        var growth = Growth()
         let time = CivilTime(zone.local(milliseconds))
         var text = ""
         var rest = format.unicodeScalars[...]
@@ -31,6 +33,7 @@ enum DateText {
             return (number < 0 ? "-" : "") + String(repeating: "0", count: max(0, width - digits.count)) + digits
         }
         while let scalar = rest.popFirst() {
+            try growth.reach(text.utf8.count)
             guard scalar == "%", let letter = rest.popFirst() else {
                 text.unicodeScalars.append(scalar)
                 continue
@@ -75,6 +78,7 @@ enum DateText {
         var iso: (year: Int?, week: Int?, day: Int?) = (nil, nil, nil)
         var rest = format.unicodeScalars[...]
         while let scalar = rest.popFirst() {
+            try WorkMeter.pass(1)
             guard !reader.isAtEnd else { throw failure(text, "Data missing for format \(format)") }
             guard scalar == "%", let letter = rest.popFirst(), letter != "%" else {
                 guard reader.take(scalar) else { throw failure(text, "Format literal not found: \(scalar)") }

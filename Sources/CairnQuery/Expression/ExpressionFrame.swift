@@ -18,9 +18,9 @@ struct ExpressionFrame {
     /// All that one evaluation may hold at a time.
     static let heldBytesMax = 256 << 20
     /// An evaluation that holds less than this takes it from nobody.
-    private static let grantedBytesMin = 1 << 20
-    /// What an operator needs at most while it works, for each byte of its operands: elements as values, a set of them, what it makes.
-    private static let workingBytesPerByte = 4
+    static let grantedBytesMin = 1 << 20
+    /// What an operator gets to work with for each byte of its operands; a ``Growth`` takes more.
+    static let workingBytesPerByte = 4
 
     init(root: Document, slotCount: Int, seed: UInt64) {
         self.root = root
@@ -28,12 +28,16 @@ struct ExpressionFrame {
         self.seed = seed
     }
 
-    /// What an operator made, once its size is known to be fine.
+    /// What an operator made, once its size is known to be fine. Gives back what the operator worked with.
     @inline(__always)
-    func checked(_ value: Value?) throws(QueryError) -> Value? {
+    mutating func checked(_ value: Value?) throws(QueryError) -> Value? {
+        if takenBytes > grantedBytes {
+            try share?.hold(grantedBytes)
+            takenBytes = grantedBytes
+        }
         let bytes = Self.size(value)
         if bytes > 1024 {
-            try checkSize(bytes)
+            try Self.checkSize(bytes)
             try count(bytes: bytes)
         }
         return value
@@ -79,22 +83,19 @@ struct ExpressionFrame {
     /// Notes that a value which is being made, and of which `held` bytes are held, has so many now.
     @inline(__always)
     mutating func grow(_ held: inout Int, to bytes: Int) throws(QueryError) {
-        try checkSize(bytes)
+        try Self.checkSize(bytes)
         try hold(bytes - held)
         held = bytes
     }
 
     @inline(never)
     private mutating func grant() throws(QueryError) {
-        if heldBytes > Self.heldBytesMax {
-            throw QueryError(
-                .exceededMemoryLimit, "what an expression computes with exceeds \(Self.heldBytesMax) bytes together")
-        }
+        try Self.checkHeld(heldBytes)
         try take(heldBytes)
         grantedBytes = heldBytes
     }
 
-    /// Takes memory up to so many bytes in all; what was taken stays so until the evaluation ends.
+    /// Takes memory up to so many bytes in all.
     @inline(never)
     private mutating func take(_ bytes: Int) throws(QueryError) {
         if bytes <= takenBytes { return }
@@ -104,7 +105,14 @@ struct ExpressionFrame {
         takenBytes = bytes
     }
 
-    private func checkSize(_ count: Int) throws(QueryError) {
+    static func checkHeld(_ count: Int) throws(QueryError) {
+        if count > heldBytesMax {
+            throw QueryError(
+                .exceededMemoryLimit, "what an expression computes with exceeds \(heldBytesMax) bytes together")
+        }
+    }
+
+    static func checkSize(_ count: Int) throws(QueryError) {
         if count > Self.bytesMax {
             throw QueryError(.bsonObjectTooLarge, "an expression's value exceeds \(Self.bytesMax) bytes")
         }

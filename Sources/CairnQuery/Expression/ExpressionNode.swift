@@ -211,8 +211,10 @@ indirect enum ExpressionNode: Sendable {
                     "The input argument to $sortArray must be an array, but was of type:")
             else { return .null }
             try frame.prepareOperator(on: array.document.byteCount)
-            let elements = Array(array)
-            return .array(BSONArray(try order.sorted(elements, counting: WorkMeter.count(_:))))
+            var growth = Growth()
+            let elements = try growth.elements(of: array)
+            try growth.keep(elements.count * order.bytesOfKey)
+            return try frame.checked(growth.array(of: order.sorted(elements, counting: WorkMeter.count(_:))))
         case .random(let salt): return .double(frame.random(salt: salt))
         default: preconditionFailure("not a binding form")
         }

@@ -42,8 +42,8 @@ struct ExpressionParser {
 
     /// `$a.b`, `$$variable` or `$$variable.a.b`.
     private func path(_ text: String) throws(QueryError) -> ExpressionNode {
-        guard text.hasPrefix("$$") else {
-            let name = String(text.dropFirst())
+        guard text.utf8.starts(with: "$$".utf8) else {
+            let name = String(Substring(text.utf8.dropFirst()))
             guard !name.isEmpty else {
                 throw QueryError(ErrorCode(16872), "'$' by itself is not a valid FieldPath")
             }
@@ -51,12 +51,12 @@ struct ExpressionParser {
             // A field is one of CURRENT, which a user may bind anew.
             return scope.current.map { .variable(slot: $0, path: path) } ?? .field(path)
         }
-        let rest = text.dropFirst(2)
-        let name = String(rest.prefix { $0 != "." })
+        let parts = String(Substring(text.utf8.dropFirst(2))).splitAtDots(maxSplits: 1)
+        let name = String(parts[0])
         guard !name.isEmpty else { throw QueryError(.failedToParse, "empty variable names are not allowed") }
         let tail: FieldPath?
-        if name.utf8.count < rest.utf8.count {
-            tail = try Self.fieldPath(String(rest.dropFirst(name.count + 1)))
+        if parts.count == 2 {
+            tail = try Self.fieldPath(String(parts[1]))
         } else {
             tail = nil
         }

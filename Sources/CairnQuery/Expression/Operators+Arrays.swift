@@ -46,14 +46,17 @@ extension ExpressionOperators {
         },
         "$concatArrays": nary { (values) throws(QueryError) in
             var result = ArrayBuilder()
+            var growth = Growth()
             for value in values {
                 guard let value, !value.isNullish else { return .null }
                 guard case .array(let array) = value else {
                     throw QueryError(ErrorCode(28664), "$concatArrays only supports arrays, not \(value.type.alias)")
                 }
+                growth.work(on: array.document.byteCount)
                 for element in array.document {
                     try WorkMeter.count()
                     result.append(valueOf: element)
+                    try growth.reach(result.byteCount)
                 }
             }
             return .array(result.finish())
@@ -65,7 +68,9 @@ extension ExpressionOperators {
                     ErrorCode(34435),
                     "The argument to $reverseArray must be an array, but was of type: \(value.type.alias)")
             }
-            return .array(BSONArray(Array(array).reversed()))
+            var growth = Growth()
+            let elements = try growth.elements(of: array)
+            return try growth.array(of: elements.reversed())
         },
         "$in": collated { collation in
             binary { (left, right) throws(QueryError) in
@@ -113,9 +118,11 @@ extension ExpressionOperators {
             // Known to be too much before any of it is made, where it is.
             try WorkMeter.count(max(0, count))
             var result = ArrayBuilder()
+            var growth = Growth()
             for value in stride(from: start, to: end, by: step) {
                 try WorkMeter.count()
                 result.append(.int32(Int32(value)))
+                try growth.reach(result.byteCount)
             }
             return .array(result.finish())
         },
@@ -204,51 +211,54 @@ extension ExpressionOperators {
     static let sets: [String: Parse] = [
         "$setEquals": collated { collation in
             nary(min: 2) { (values) throws(QueryError) in
-                let first = try set(values[0], "$setEquals", collation)
-                for value in values.dropFirst() where try set(value, "$setEquals", collation) != first { return false }
+                let first = try ValueSet(of: array(values[0] ?? .null, "$setEquals"), collation)
+                for value in values.dropFirst() {
+                    let other = try ValueSet(of: array(value ?? .null, "$setEquals"), collation)
+                    guard other.count == first.count, try other.isSubset(of: first) else { return false }
+                }
                 return true
             }
         },
         "$setIsSubset": collated { collation in
             binary { (left, right) throws(QueryError) in
-                .bool(
-                    try set(left, "$setIsSubset", collation).isSubset(of: try set(right, "$setIsSubset", collation)))
+                let part = try ValueSet(of: array(left ?? .null, "$setIsSubset"), collation)
+                return .bool(try part.isSubset(of: ValueSet(of: array(right ?? .null, "$setIsSubset"), collation)))
             }
         },
         "$setUnion": collated { collation in
             nary { (values) throws(QueryError) in
-                var seen: Set<Value> = []
+                var seen = ValueSet(collation)
                 var result: [Value] = []
                 for value in values {
                     guard let value, !value.isNullish else { return .null }
-                    try append(array(value, "$setUnion"), unless: &seen, collation, to: &result)
+                    try seen.insert(array(value, "$setUnion"), appendingNewTo: &result)
                 }
-                return .array(try sorted(result, collation))
+                return try seen.array(of: sorted(result, collation))
             }
         },
         "$setIntersection": collated { collation in
             nary { (values) throws(QueryError) in
+                var seen = ValueSet(collation)
                 var common: [Value] = []
                 for (index, value) in values.enumerated() {
                     guard let value, !value.isNullish else { return .null }
                     if index == 0 {
-                        var seen: Set<Value> = []
-                        try append(array(value, "$setIntersection"), unless: &seen, collation, to: &common)
+                        try seen.insert(array(value, "$setIntersection"), appendingNewTo: &common)
                     } else {
-                        let members = try set(value, "$setIntersection", collation)
-                        common.removeAll { !members.contains(collation?.folded($0) ?? $0) }
+                        let other = try ValueSet(of: array(value, "$setIntersection"), collation)
+                        common = try other.members(among: common)
                     }
                 }
-                return .array(try sorted(common, collation))
+                return try seen.array(of: sorted(common, collation))
             }
         },
         "$setDifference": collated { collation in
             binary { (left, right) throws(QueryError) in
                 guard let left, let right, !left.isNullish, !right.isNullish else { return .null }
-                var seen = try set(right, "$setDifference", collation)
+                var seen = try ValueSet(of: array(right, "$setDifference"), collation)
                 var result: [Value] = []
-                try append(array(left, "$setDifference"), unless: &seen, collation, to: &result)
-                return .array(BSONArray(result))
+                try seen.insert(array(left, "$setDifference"), appendingNewTo: &result)
+                return try seen.array(of: result)
             }
         },
         "$anyElementTrue": unary { (value) throws(QueryError) in
@@ -316,42 +326,21 @@ extension ExpressionOperators {
         return number
     }
 
-    /// The elements of a set, as they are compared.
-    private static func set(
-        _ value: Value?, _ name: String, _ collation: Collation?
-    ) throws(QueryError) -> Set<Value> {
-        var members: Set<Value> = []
-        for element in try array(value ?? .null, name) {
-            try WorkMeter.count(4)
-            members.insert(collation?.folded(element) ?? element)
-        }
-        return members
-    }
-
-    /// Appends the elements that were not seen before.
-    private static func append(
-        _ array: BSONArray, unless seen: inout Set<Value>, _ collation: Collation?, to result: inout [Value]
-    ) throws(QueryError) {
-        for element in array {
-            try WorkMeter.count(4)
-            if seen.insert(collation?.folded(element) ?? element).inserted { result.append(element) }
-        }
-    }
-
-    private static func sorted(_ members: [Value], _ collation: Collation?) throws(QueryError) -> BSONArray {
+    private static func sorted(_ members: [Value], _ collation: Collation?) throws(QueryError) -> [Value] {
         var members = members
         try members.meteredSort { Value.compare($0, $1, under: collation) < 0 }
-        return BSONArray(members)
+        return members
     }
 
     private static func zip(_ values: [Value?], _ count: Int, _ useLongest: Bool) throws(QueryError) -> Value? {
         var arrays: [[Value]] = []
+        var growth = Growth()
         for value in values[..<count] {
             guard let value, !value.isNullish else { return .null }
             guard case .array(let array) = value else {
                 throw QueryError(ErrorCode(34468), "$zip found a non-array expression in input: \(brief: value)")
             }
-            arrays.append(Array(array))
+            arrays.append(try growth.elements(of: array))
         }
         let lengths = arrays.map(\.count)
         let length = (useLongest ? lengths.max() : lengths.min()) ?? 0
@@ -365,6 +354,7 @@ extension ExpressionOperators {
                             if row < arrays[column].count { return arrays[column][row] }
                             return (values.count > count ? values[count + column] : nil) ?? .null
                         })))
+            try growth.reach(result.byteCount)
         }
         return .array(result.finish())
     }

@@ -31,7 +31,7 @@ extension ExpressionOperators {
                         guard let value = values[0], !value.isNullish else { return hasOnNull ? values[3] : .null }
                         guard let zone, !hasFormat || format != nil else { return .null }
                         let standard = zone.isUTC ? DateText.iso : "%Y-%m-%dT%H:%M:%S.%L"
-                        return .text(DateText.format(try moment(value), format ?? standard, zone: zone))
+                        return .text(try DateText.format(moment(value), format ?? standard, zone: zone))
                     }, nodes), nodes)
         },
         "$dateFromString": { (parser, value, name) throws(QueryError) in

@@ -6,7 +6,8 @@ extension ExpressionOperators {
         "$mergeObjects": nary { (values) throws(QueryError) in
             // One array operand stands for its elements.
             var operands = values
-            if values.count == 1, case .array(let array)? = values[0] { operands = array.map { $0 } }
+            var growth = Growth()
+            if values.count == 1, case .array(let array)? = values[0] { operands = try growth.elements(of: array) }
             var merged = Document()
             for value in operands {
                 guard let value, !value.isNullish else { continue }
@@ -18,7 +19,7 @@ extension ExpressionOperators {
                 }
                 // Every field of both may be looked at.
                 try WorkMeter.count(2 + (merged.byteCount + document.byteCount) >> 4)
-                merged = merge(merged, document)
+                merged = try merge(merged, document)
             }
             return .document(merged)
         },
@@ -29,12 +30,15 @@ extension ExpressionOperators {
                     ErrorCode(40390), "$objectToArray requires a document input, found: \(value.type.alias)")
             }
             var result = ArrayBuilder(capacity: document.byteCount * 2)
+            var growth = Growth()
+            growth.work(on: document.byteCount)
             for element in document {
                 try WorkMeter.count(2)
                 result.appendDocument { entry in
                     entry.append("k", .string(element.name))
                     entry.append("v", valueOf: element)
                 }
+                try growth.reach(result.byteCount)
             }
             return .array(result.finish())
         },
@@ -45,6 +49,8 @@ extension ExpressionOperators {
             }
             var names: [BSONString: Int] = [:]
             var fields: [(BSONString, Value)] = []
+            var growth = Growth()
+            growth.work(on: array.document.byteCount)
             let first = array[0]
             for element in array {
                 try WorkMeter.count(4)
@@ -85,6 +91,7 @@ extension ExpressionOperators {
                 if let index = names[name] {
                     fields[index].1 = content
                 } else {
+                    try growth.keep(2 * Growth.bytesOfMember)
                     names[name] = fields.count
                     fields.append((name, content))
                 }
@@ -167,24 +174,33 @@ extension ExpressionOperators {
     }
 
     /// As ``merge(_:_:)``, for documents whose fields are too many to look for each from the beginning.
-    private static func mergeByName(_ first: Document, _ second: Document) -> Document {
+    private static func mergeByName(_ first: Document, _ second: Document) throws(QueryError) -> Document {
+        var growth = Growth()
+        growth.work(on: first.byteCount + second.byteCount)
         var replacements: [BSONString: Document.Element] = [:]
-        for element in second where replacements[element.name] == nil { replacements[element.name] = element }
+        for element in second where replacements[element.name] == nil {
+            try growth.keep(2 * Growth.bytesOfMember)
+            replacements[element.name] = element
+        }
         var names: Set<BSONString> = []
         var builder = DocumentBuilder(capacity: first.byteCount + second.byteCount)
         for element in first {
+            try growth.keep(Growth.bytesOfMember)
             names.insert(element.name)
             builder.append(element: replacements[element.name] ?? element)
         }
-        for element in second where !names.contains(element.name) { builder.append(element: element) }
+        for element in second where !names.contains(element.name) {
+            builder.append(element: element)
+            try growth.reach(builder.byteCount)
+        }
         return builder.finish()
     }
 
     /// Fields of the second replace those of the first where they stand; new ones follow.
-    static func merge(_ first: Document, _ second: Document) -> Document {
+    static func merge(_ first: Document, _ second: Document) throws(QueryError) -> Document {
         if first.isEmpty { return second }
         if second.isEmpty { return first }
-        if first.byteCount > 512, second.byteCount > 512 { return mergeByName(first, second) }
+        if first.byteCount > 512, second.byteCount > 512 { return try mergeByName(first, second) }
         var builder = DocumentBuilder(capacity: first.byteCount + second.byteCount)
         for element in first {
             if let replacement = second.element(named: element.name) {

@@ -5,11 +5,14 @@ extension ExpressionOperators {
     static let strings: [String: Parse] = [
         "$concat": nary { (values) throws(QueryError) in
             var bytes: [UInt8] = []
+            var growth = Growth()
             for value in values {
                 guard let value, !value.isNullish else { return .null }
                 guard let text = value.asString else {
                     throw QueryError(ErrorCode(16702), "$concat only supports strings, not \(value.type.alias)")
                 }
+                growth.work(on: text.utf8.count)
+                try growth.reach(bytes.count + text.utf8.count)
                 bytes += text.utf8
             }
             return .string(BSONString(utf8: bytes[...]))
@@ -70,13 +73,16 @@ extension ExpressionOperators {
             guard !separator.isEmpty else {
                 throw QueryError(ErrorCode(40087), "$split requires a non-empty separator")
             }
-            let bytes = Array(whole.utf8)
+            let bytes = whole.utf8
             let wanted = Array(separator.utf8)
             var parts = ArrayBuilder()
+            var growth = Growth()
+            growth.work(on: bytes.count)
             var search = SequenceSearch(for: wanted)
-            var start = 0
-            while let index = search.firstIndex(in: bytes[...], from: start, to: bytes.count) {
+            var start = bytes.startIndex
+            while let index = search.firstIndex(in: bytes, from: start, to: bytes.endIndex) {
                 parts.append(.string(BSONString(utf8: bytes[start..<index])))
+                try growth.reach(parts.byteCount)
                 start = index + wanted.count
             }
             parts.append(.string(BSONString(utf8: bytes[start...])))
@@ -87,10 +93,16 @@ extension ExpressionOperators {
         "$rtrim": trim(left: false, right: true),
         "$replaceOne": replace(all: false),
         "$replaceAll": replace(all: true),
-        "$regexMatch": regex { (matches) throws(QueryError) in .bool(try matches(1).count > 0) },
-        "$regexFind": regex { (matches) throws(QueryError) in try matches(1).first.map(Value.document) ?? .null },
+        "$regexMatch": regex { (matches) throws(QueryError) in .bool(try matches?.advance() ?? false) },
+        "$regexFind": regex { (matches) throws(QueryError) in
+            var growth = Growth()
+            return try matches?.next(&growth, behind: 0).map(Value.document) ?? .null
+        },
         "$regexFindAll": regex { (matches) throws(QueryError) in
-            .array(BSONArray(try matches(.max).map(Value.document)))
+            var all = ArrayBuilder()
+            var growth = Growth()
+            while let match = try matches?.next(&growth, behind: all.byteCount) { all.append(match) }
+            return .array(all.finish())
         },
     ]
 
@@ -187,6 +199,7 @@ extension ExpressionOperators {
             "\0", " ", "\t", "\n", "\u{B}", "\u{C}", "\r", "\u{A0}", "\u{1680}", "\u{2000}", "\u{2001}", "\u{2002}",
             "\u{2003}", "\u{2004}", "\u{2005}", "\u{2006}", "\u{2007}", "\u{2008}", "\u{2009}", "\u{200A}",
         ]
+        var growth = Growth()
         if let characters = values[1] {
             guard let characters = characters.asString else {
                 throw QueryError(
@@ -195,12 +208,22 @@ extension ExpressionOperators {
                         + "\(characters.type.alias)) instead."
                 )
             }
-            unwanted = Set(characters.string.unicodeScalars)
+            unwanted = []
+            for scalar in characters.string.unicodeScalars {
+                try WorkMeter.pass(1)
+                if unwanted.insert(scalar).inserted { try growth.keep(8) }
+            }
         }
         var scalars = text.string.unicodeScalars[...]
-        if left { scalars = scalars.drop { unwanted.contains($0) } }
-        if right { while let last = scalars.last, unwanted.contains(last) { scalars.removeLast() } }
-        return .text(String(String.UnicodeScalarView(scalars)))
+        while left, let first = scalars.first, unwanted.contains(first) {
+            try WorkMeter.pass(1)
+            scalars = scalars.dropFirst()
+        }
+        while right, let last = scalars.last, unwanted.contains(last) {
+            try WorkMeter.pass(1)
+            scalars = scalars[..<scalars.index(before: scalars.endIndex)]
+        }
+        return .string(BSONString(Substring(scalars)))
     }
 
     private static func replace(all: Bool) -> Parse {
@@ -216,12 +239,15 @@ extension ExpressionOperators {
             guard texts.count == 3 else { return .null }
             let (input, find, replacement) = (texts[0], texts[1], texts[2])
             var result: [UInt8] = []
+            var growth = Growth()
+            growth.work(on: input.count)
             var index = 0
             var isDone = false
             var search = SequenceSearch(for: find)
             var next = search.firstIndex(in: input[...], from: 0, to: input.count)
             while index < input.count || (find.isEmpty && index == input.count) {
                 if !isDone, let found = next, found == index {
+                    try WorkMeter.pass(1)
                     result += replacement
                     isDone = !all
                     if find.isEmpty {
@@ -235,18 +261,15 @@ extension ExpressionOperators {
                     if index < input.count { result.append(input[index]) }
                     index += 1
                 }
-                if result.count > ExpressionFrame.bytesMax {
-                    throw QueryError(
-                        .bsonObjectTooLarge, "an expression's value exceeds \(ExpressionFrame.bytesMax) bytes")
-                }
+                try growth.reach(result.count)
             }
             return .string(BSONString(utf8: result[...]))
         }
     }
 
-    private typealias Matches = (_ most: Int) throws(QueryError) -> [Document]
-
-    private static func regex(_ finish: @escaping @Sendable (Matches) throws(QueryError) -> Value?) -> Parse {
+    /// - Parameter finish: gets nil where the text or the pattern is null.
+    private static func regex(_ finish: @escaping @Sendable (inout RegexMatches?) throws(QueryError) -> Value?) -> Parse
+    {
         { (parser, value, name) throws(QueryError) in
             let operands = try parser.named(
                 value, name, ["input", "regex", "options"], required: 2,
@@ -261,15 +284,15 @@ extension ExpressionOperators {
             return parser.folded(
                 .nary(
                     { (values) throws(QueryError) in
+                        var matches: RegexMatches?
                         guard let input = values[0], !input.isNullish, let pattern = values[1], !pattern.isNullish
-                        else {
-                            return try finish { (_) throws(QueryError) in [] }
-                        }
+                        else { return try finish(&matches) }
                         guard let text = input.asString else {
                             throw QueryError(ErrorCode(51104), "\(name) needs 'input' to be of type string")
                         }
                         let program = if let constant { constant } else { try program(pattern, values[2], name) }
-                        return try finish { (most) throws(QueryError) in try find(program, text, most) }
+                        matches = RegexMatches(of: program, in: text)
+                        return try finish(&matches)
                     }, nodes), nodes)
         }
     }
@@ -300,37 +323,6 @@ extension ExpressionOperators {
         do throws(QueryError) { return try RegexProgram(pattern: pattern.string, options: options) } catch {
             throw error.code == ErrorCode(51091) ? QueryError(ErrorCode(51111), error.message) : error
         }
-    }
-
-    private static func find(_ program: RegexProgram, _ text: BSONString, _ most: Int) throws(QueryError) -> [Document]
-    {
-        let bytes = text.utf8
-        var found: [Document] = []
-        var position = bytes.startIndex
-        var scalars = 0
-        var counted = bytes.startIndex
-        // Behind the last character nothing is looked for, unless there is no other place.
-        while found.count < most, position < bytes.endIndex || position == bytes.startIndex,
-            let slots = try program.firstMatch(in: bytes, from: position)
-        {
-            while counted < slots[0] {
-                if bytes[counted] & 0xC0 != 0x80 { scalars += 1 }
-                counted += 1
-            }
-            var builder = DocumentBuilder()
-            builder.append("match", .string(BSONString(utf8: bytes[slots[0]..<slots[1]])))
-            builder.append("idx", Int32(clamping: scalars))
-            builder.appendArray("captures") { captures in
-                for group in stride(from: 2, to: slots.count, by: 2) {
-                    let isTaken = slots[group] >= 0 && slots[group + 1] >= slots[group]
-                    captures.append(isTaken ? .string(BSONString(utf8: bytes[slots[group]..<slots[group + 1]])) : .null)
-                }
-            }
-            found.append(builder.finish())
-            position = slots[1] > slots[0] ? slots[1] : slots[1] + 1
-            while position < bytes.endIndex && bytes[position] & 0xC0 == 0x80 { position += 1 }
-        }
-        return found
     }
 }
 

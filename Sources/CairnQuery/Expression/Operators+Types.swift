@@ -227,7 +227,8 @@ enum Conversion {
             return text.hasSuffix(".0") ? String(text.dropLast(2)) : text
         case .decimal128(let number): return number.description
         case .objectID(let id): return id.hex
-        case .date(let milliseconds): return DateText.format(milliseconds, DateText.iso, zone: .utc)
+        // So short a format does not grow, so nothing is thrown.
+        case .date(let milliseconds): return try? DateText.format(milliseconds, DateText.iso, zone: .utc)
         case .binary(let binary): return BinaryText.uuid.text(of: binary)
         default: return nil
         }

@@ -35,7 +35,8 @@ struct VariableScope: Sendable {
             return .late { .timestamp(QueryContext(nowMilliseconds: StoredFilter.nowMilliseconds).timestamp) }
         case "USER_ROLES" where context.isOutsideCommand: return .late { .array(BSONArray()) }
         case "NOW": return .constant(.date(milliseconds: context.nowMilliseconds))
-        case "CLUSTER_TIME": return .constant(.timestamp(context.timestamp))
+        case "CLUSTER_TIME":
+            return .constant(context.variables.last { $0.name == name }?.value ?? .timestamp(context.timestamp))
         case "USER_ROLES": return .constant(context.variables.last { $0.name == name }?.value ?? .array(BSONArray()))
         default:
             // A stage binds undefined where what it took the value from is missing.

@@ -186,7 +186,7 @@ indirect enum FilterNode: Sendable {
     private func concerns(_ arrayPath: String?) -> Bool {
         guard let arrayPath else { return false }
         switch self {
-        case .path(let path, _): return path.string == arrayPath || path.string.hasPrefix(arrayPath + ".")
+        case .path(let path, _): return path.string == arrayPath || path.string.isBelow(arrayPath)
         case .and(let nodes), .or(let nodes, _): return nodes.contains { $0.concerns(arrayPath) }
         default: return false
         }

@@ -395,7 +395,7 @@ struct ArrayFilter: Sendable {
                 guard case .array(let branches) = element.value else { continue }
                 for case .document(let branch) in branches { collectNames(branch, into: &names, depth: depth + 1) }
             } else {
-                names.insert(String(name.prefix { $0 != "." }))
+                names.insert(String(name.beforeDot))
             }
         }
     }
