@@ -94,6 +94,8 @@ public enum Defect: String, CaseIterable, Sendable {
     case skipReadValidation
     /// A router takes a transaction for committed that only some of its groups have staged.
     case commitWithoutAllGroups
+    /// A transaction's first group chooses its snapshot, whatever the others have acknowledged.
+    case skipReadBarrier
 
     // MARK: Change streams
 

@@ -96,10 +96,13 @@ public struct Message: Hashable, Sendable {
         public var isShortOfSpace: Bool
         /// Whether the node has stopped its timer, as a last heartbeat told it.
         public var isQuiet: Bool
+        /// For how many nanoseconds after the heartbeat the node helps no other leader. With 0 it does not say, and
+        /// is taken to promise what the leader would.
+        public var promise: UInt64
 
         public init(
             round: UInt64, sentAt: UInt64, clock: UInt64, transferToken: UInt64, isShortOfSpace: Bool = false,
-            isQuiet: Bool = false
+            isQuiet: Bool = false, promise: UInt64 = 0
         ) {
             self.round = round
             self.sentAt = sentAt
@@ -107,6 +110,7 @@ public struct Message: Hashable, Sendable {
             self.transferToken = transferToken
             self.isShortOfSpace = isShortOfSpace
             self.isQuiet = isQuiet
+            self.promise = promise
         }
     }
 }

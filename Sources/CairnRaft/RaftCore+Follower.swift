@@ -63,7 +63,7 @@ extension RaftCore {
             .heartbeatResponse(
                 Message.HeartbeatResponse(
                     round: heartbeat.round, sentAt: heartbeat.sentAt, clock: now, transferToken: transferToken,
-                    isShortOfSpace: isShortOfSpace, isQuiet: isQuiet)),
+                    isShortOfSpace: isShortOfSpace, isQuiet: isQuiet, promise: promiseNanoseconds)),
             to: node)
     }
 

@@ -53,23 +53,28 @@ extension RaftCore {
 
     /// Whether no other node can have become leader at `now`, a reading of the clock taken for this question.
     ///
-    /// The lease runs from the moment at which the newest heartbeat that a quorum has answered was sent. It is shorter
-    /// than the election timeout by the declared drift of two clocks, is void from the moment a handover may leave and
-    /// while the group is quiet, and does not count nodes whose clocks were seen to run too fast.
+    /// The lease lasts while a quorum's promises do. It is void from the moment a handover may leave and while the
+    /// group is quiet, and does not count nodes whose clocks were seen to run too fast.
     public func leaseValid(now: UInt64) -> Bool {
         guard role == .leader, !isQuiet else { return false }
         let mayBeHandedOver = transferTarget != nil || !revocations.isEmpty
         guard !mayBeHandedOver || options.defects.contains(.keepLeaseInTransfer) else { return false }
-        let latest = configuration.quorumValue { node in
-            // One more than the time, so that 0 means never.
-            if node == id { return now + 1 }
-            guard let offset = peerOffset(node), peers[offset].ackedRound > 0, !peers[offset].clock.isTooFast else {
-                return 0
-            }
-            return peers[offset].ackedSentAt + 1
+        let end = configuration.quorumValue { node in
+            if node == id { return .max }
+            guard let offset = peerOffset(node), !peers[offset].clock.isTooFast else { return 0 }
+            return peers[offset].leaseEnd
         }
-        if options.defects.contains(.serveReadOnExpiredLease) { return latest > 0 }
-        return latest > 0 && now < latest - 1 + leaseNanoseconds
+        if options.defects.contains(.serveReadOnExpiredLease) { return end > 0 }
+        return now < end
+    }
+
+    /// When a follower's promise ends at the earliest. It runs from the moment at which the heartbeat was sent, and
+    /// counts less by the declared drift of two clocks.
+    func leaseEnd(after response: Message.HeartbeatResponse) -> UInt64 {
+        let promise = response.promise == 0 ? promiseNanoseconds : min(response.promise, promiseNanoseconds)
+        let drift = UInt64(options.clockDriftPermille)
+        let start = options.defects.contains(.leaseFromAnswer) ? now : min(response.sentAt, now)
+        return start + promise / (1000 + drift) * (1000 - drift)
     }
 
     /// The index that a read must wait for to be applied, if it may be answered under the lease; nil when it may not.

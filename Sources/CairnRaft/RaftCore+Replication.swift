@@ -262,9 +262,7 @@ extension RaftCore {
             peers[offset].isShortOfSpace = response.isShortOfSpace
             peers[offset].agreedRound = response.isQuiet ? response.round : 0
         }
-        if response.sentAt > peers[offset].ackedSentAt {
-            peers[offset].ackedSentAt = options.defects.contains(.leaseFromAnswer) ? now : response.sentAt
-        }
+        peers[offset].leaseEnd = max(peers[offset].leaseEnd, leaseEnd(after: response))
         peers[offset].clock.observe(
             sentAt: response.sentAt, receivedAt: now, clock: response.clock,
             driftPermille: UInt64(options.clockDriftPermille))

@@ -89,6 +89,15 @@ extension RaftCore {
         startElection(isTransfer: true)
     }
 
+    /// Says whether this node should not lead. It declines the office when it is offered. It may still win an election,
+    /// since no other may have the log for that.
+    public mutating func setDeclinesOffice(_ declines: Bool) {
+        guard declines != declinesOffice else { return }
+        declinesOffice = declines
+        renewTransferToken()
+        disturbLeader()
+    }
+
     // MARK: Space
 
     /// Says whether this node's disk is nearly full.
@@ -115,6 +124,6 @@ extension RaftCore {
 
     /// Makes handovers that are under way void, and others possible unless this node declines the office.
     mutating func renewTransferToken() {
-        transferToken = isShortOfSpace || lacksState ? 0 : random.nextToken()
+        transferToken = isShortOfSpace || declinesOffice || lacksState ? 0 : random.nextToken()
     }
 }

@@ -20,7 +20,8 @@ public struct RaftCore {
     let options: RaftOptions
     let electionNanoseconds: UInt64
     let heartbeatNanoseconds: UInt64
-    let leaseNanoseconds: UInt64
+    /// For so long after a heartbeat this replica helps no other leader.
+    let promiseNanoseconds: UInt64
     let quietNanoseconds: UInt64
     let quietHeartbeatNanoseconds: UInt64
     var random: Random
@@ -51,6 +52,8 @@ public struct RaftCore {
     var leaderlessTerms: UInt64 = 0
     /// When a leader was last heard of; within an election timeout of it this node helps nobody to depose it.
     var lastLeaderContact: UInt64?
+    /// Until when a promise of the last life may last that was longer than this life's election timeout; else 0.
+    private let inheritedPromiseEnd: UInt64
     var leaderExcuse = Excuse()
 
     public internal(set) var role = RaftRole.follower
@@ -84,6 +87,8 @@ public struct RaftCore {
     var owesAcknowledgement = false
     var transferToken: UInt64
     var isShortOfSpace = false
+    /// See ``setDeclinesOffice(_:)``.
+    var declinesOffice = false
     /// See ``loseState(now:)``.
     public internal(set) var lacksState = false
     /// The replica had acknowledged entries up to here and does not have them: it must be stopped, and made anew like any other
@@ -154,8 +159,9 @@ public struct RaftCore {
         self.options = options
         electionNanoseconds = options.electionTimeout.nanoseconds
         heartbeatNanoseconds = options.heartbeatInterval.nanoseconds
-        let drift = UInt64(options.clockDriftPermille)
-        leaseNanoseconds = electionNanoseconds / (1000 + drift) * (1000 - drift)
+        let promiseMax = options.promiseMax?.nanoseconds ?? electionNanoseconds
+        promiseNanoseconds = min(electionNanoseconds, promiseMax)
+        inheritedPromiseEnd = hardState.term > .zero && promiseMax > electionNanoseconds ? now + promiseMax : 0
         quietNanoseconds = options.quietAfter.nanoseconds
         quietHeartbeatNanoseconds = options.quietHeartbeatInterval.nanoseconds
         random = Random(seed: seed)
@@ -217,7 +223,7 @@ public struct RaftCore {
             tickLeader()
         } else if !isHardStateDurable {
             allowForSync(of: counted)
-        } else if clock >= electionDeadline, isPromotable {
+        } else if clock >= electionDeadline, isPromotable, self.now >= inheritedPromiseEnd {
             startPreVote()
         }
     }
@@ -245,7 +251,7 @@ public struct RaftCore {
     /// Whether a leader was heard of so recently that its lease may rest on this node.
     var isInContact: Bool {
         // The host watches over a quiet one's leader.
-        if role == .leader || isQuiet { return true }
+        if role == .leader || isQuiet || now < inheritedPromiseEnd { return true }
         guard let lastLeaderContact else { return false }
         return now < lastLeaderContact + electionNanoseconds
     }

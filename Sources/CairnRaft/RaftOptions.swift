@@ -1,6 +1,6 @@
 import CairnDefects
 
-/// How a group behaves; equal on all its replicas, at least the times.
+/// How a group behaves. Replicas whose times differ stay safe, and may elect leaders more often.
 public struct RaftOptions: Hashable, Sendable {
     /// Silence after which a follower looks for another leader; the actual patience is drawn from one to two of these.
     /// A leader that a majority did not answer for as long steps down.
@@ -10,6 +10,10 @@ public struct RaftOptions: Hashable, Sendable {
     /// How far any node's clock may run fast or slow, in thousandths. A lease is shorter than the election timeout by
     /// this much, twice: (1000 - x) / (1000 + x).
     public var clockDriftPermille = 50
+    /// The longest that a replica promises a leader not to help another one; nil for the election timeout. A replica
+    /// that starts keeps a promise of this length, whatever its election timeout was before. So it has to be the same
+    /// in all of a replica's lives.
+    public var promiseMax: Duration?
     /// Append messages to one follower that may be unanswered.
     public var inflightMessagesMax = 256
     /// Bytes to one follower that may be unanswered; one message may always be under way.

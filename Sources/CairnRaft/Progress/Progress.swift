@@ -24,8 +24,8 @@ struct Progress {
     var ackedRound: UInt64 = 0
     /// The newest round, if it was answered by a follower that has fallen silent; else 0.
     var agreedRound: UInt64 = 0
-    /// When, by the leader's clock, the latest of the answered rounds was sent.
-    var ackedSentAt: UInt64 = 0
+    /// Until when, by the leader's clock, the follower has promised to help no other leader; 0 before it has.
+    var leaseEnd: UInt64 = 0
     /// What a handover to this follower must carry; 0 while unknown, or while it declines.
     var transferToken: UInt64 = 0
     /// The follower said that it is short of disk space.
