@@ -48,6 +48,17 @@ struct DiskSpaceTests {
         #expect(state(10) == .exhausted)
     }
 
+    @Test("A41: a node that starts on a disk without a reserve may use half of what is free, until there is room")
+    func A41_startWithoutReserve() {
+        var space = DiskSpace(reserveBytes: 1000)
+        let states = [200, 100, 99, 150, 1250, 499].map { (free: UInt64) in
+            space.note(freeBytes: free)
+            _ = space.update(isBlocked: false)
+            return space.state
+        }
+        #expect(states == [.low, .low, .exhausted, .low, .ample, .exhausted])
+    }
+
     @Test("A41: a leader short of space hands its offices over, follows on, and may lead again when there is room")
     func A41_lowLeader() throws {
         let cluster = try makeCluster(seed: 41)

@@ -21,6 +21,9 @@ public struct DiskSpace: Hashable, Sendable {
     public private(set) var freeBytes = UInt64.max
     /// The part of the state that comes from readings.
     private var measured = State.ample
+    /// Free bytes below which the disk is exhausted: half of the reserve. A node that starts with less than the reserve
+    /// may use half of what it finds until the disk is ample again, or it could not drop anything to get there.
+    private var floorBytes: UInt64?
 
     public init(reserveBytes: UInt64) {
         self.reserveBytes = reserveBytes
@@ -36,8 +39,10 @@ public struct DiskSpace: Hashable, Sendable {
         case .ample: if freeBytes < reserveBytes { measured = .low }
         case .low, .exhausted: if freeBytes >= recoveredBytes { measured = .ample }
         }
-        if measured == .low, freeBytes < reserveBytes / 2 { measured = .exhausted }
-        if measured == .exhausted, freeBytes >= reserveBytes / 4 * 3 { measured = .low }
+        let floor = measured == .ample ? reserveBytes / 2 : floorBytes ?? freeBytes / 2
+        floorBytes = floor
+        if measured == .low, freeBytes < floor { measured = .exhausted }
+        if measured == .exhausted, freeBytes >= floor + floor / 2 { measured = .low }
     }
 
     /// Says whether something that had to be written waits for room; true if the state is another one now.

@@ -151,6 +151,11 @@ extension GroupHost {
 
     func send(_ message: Message, of group: GroupID) {
         guard let link = links.firstIndex(where: { $0.peer == message.to }) else { return }
+        var message = message
+        if !peersReadPromises, case .heartbeatResponse(var response) = message.kind {
+            response.promise = 0
+            message.kind = .heartbeatResponse(response)
+        }
         links[link].raft.add(message, of: group, to: transport)
     }
 

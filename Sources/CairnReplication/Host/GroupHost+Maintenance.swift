@@ -26,7 +26,7 @@ extension GroupHost {
                 prefer(preferred, in: replica)
             }
         }
-        if space.state != .ample, !isShuttingDown { evacuate() }
+        if space.state != .ample || declinesOffices, !isShuttingDown { evacuate() }
     }
 
     // MARK: Purge

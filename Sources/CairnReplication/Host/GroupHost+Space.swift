@@ -29,7 +29,7 @@ extension GroupHost {
         if space.state != .ample { evacuate() }
     }
 
-    /// Offers the offices of a node that is short of space to nodes that are not.
+    /// Offers the offices of a node that is short of space, or declines them, to nodes that take them.
     func evacuate() {
         for replica in replicas where replica.failure == nil && replica.role.isLeader && replica.hasPeers {
             guard now >= replica.nextTransferAttempt, replica.core.transferTarget == nil else { continue }
@@ -56,7 +56,7 @@ extension GroupHost {
         guard space.state != .ample || replica.isQuorumShortOfSpace, replica.role.isLeader else { return .ample }
         if replica.core.transferTarget != nil { return .moving }
         switch space.state {
-        case .exhausted: return .none(spaceReport)
+        case .exhausted: return .none(spaceReport + "; or restart the node, which then takes deletes and drops")
         case .low: return .deletesOnly(spaceReport)
         case .ample:
             return .deletesOnly(

@@ -43,6 +43,7 @@ extension GroupHost {
                 })
         }
         let refusal = replica.damagedSnapshot.flatMap { $0.index > replica.stateMachine.appliedIndex ? $0.error : nil }
+        let trouble = replica.failure ?? replica.damage ?? refusal ?? deadlock(of: replica)
         return ReplicaStatus(
             group: group, role: replica.role, term: core.term, commitIndex: core.commit,
             appliedIndex: replica.stateMachine.appliedIndex, durableIndex: replica.stateMachine.durableIndex,
@@ -51,7 +52,7 @@ extension GroupHost {
             incomingSnapshot: replica.receiver.map {
                 ReplicaStatus.SnapshotProgress(acknowledgedBytes: $0.received, totalBytes: $0.totalBytes)
             },
-            isQuiet: core.isQuiet, failure: replica.failure ?? replica.damage ?? refusal ?? failure)
+            isQuiet: core.isQuiet, failure: trouble ?? failure)
     }
 }
 

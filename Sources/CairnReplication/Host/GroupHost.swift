@@ -41,6 +41,19 @@ public final class GroupHost {
     /// Whether the loop has worked for so long that the rest has to wait for its next turn; a shell with a clock says
     /// so.
     public var isTurnOver: () -> Bool = { false }
+    /// Whether all peers can read the promise in an answer to a heartbeat. Older ones would refuse the frame.
+    public var peersReadPromises = true
+    /// Whether this node should not lead: it hands its offices over, and declines those that it is offered.
+    public var declinesOffices = false {
+        didSet {
+            guard declinesOffices != oldValue else { return }
+            for replica in replicas where replica.failure == nil {
+                replica.core.setDeclinesOffice(declinesOffices)
+                replica.nextTransferAttempt = 0
+                markDirty(replica)
+            }
+        }
+    }
     /// Whether the last ``flush()`` left something for the next turn.
     public var hasMore: Bool { !dirty.isEmpty }
     /// Why this host does nothing any more; nil while it works.

@@ -70,8 +70,8 @@ public protocol ReplicatedStateMachine: AnyObject {
     /// The directory is complete and synced. The switch must be atomic: after a power cut at any moment the tablet is the old
     /// one or the new one. On return it is durable, ``appliedIndex`` is the copy's, and the directory is gone or of no use.
     ///
-    /// - Throws: a ``ReplicationError`` of code `damaged` when the copy cannot be read; the tablet is as it was then.
-    ///   After any other error the host stops the group on this node.
+    /// - Throws: a ``ReplicationError`` of code `damaged` when the copy cannot be read, and of code `snapshotIO` when
+    ///   the disk refused; the tablet is as it was then. After any other error the host stops the group on this node.
     func install(from directory: String) throws
 
     /// Asks for ``durableIndex`` to advance, because the log that only this tablet pins grows too long. Returns at once.

@@ -60,13 +60,15 @@ public struct DataDirectoryInspector: Sendable {
         case .segment: log.segment(path, into: &report)
         case .keyring: KeyringInspector(fileSystem: fileSystem).keyring(path, into: &report)
         case .current: engine.current(path, into: &report)
+        case .note where ReplicaFolders.isNote(Self.name(of: path)): report.line("a mark; its name says all")
         case .note: text(path, into: &report)
         case .idle:
             let size = (try? fileSystem.size(of: path)) ?? 0
             report.line(
                 Self.name(of: path) == "LOCK"
                     ? "the lock of whoever has the directory open; it has no contents"
-                    : "a file of \(size) bytes that waits to become a segment")
+                    : "a file of \(size) bytes that "
+                        + (Self.name(of: path) == "headroom" ? "takes room" : "waits to become a segment"))
         case .unfinished: report.line("on its way to another name, or left over")
         }
     }
@@ -130,7 +132,7 @@ public struct DataDirectoryInspector: Sendable {
             report.indented { report in log.directory("\(path)/raft", into: &report) }
         }
         if names.contains("groups") { groups("\(path)/groups", into: &report) }
-        let others = names.filter { !["NODE_ID", "LOCK", "keyring", "raft", "groups"].contains($0) }
+        let others = names.filter { !["NODE_ID", "LOCK", "keyring", "headroom", "raft", "groups"].contains($0) }
         if !others.isEmpty { report.line("others: \(others.joined(separator: ", "))") }
     }
 
@@ -141,6 +143,10 @@ public struct DataDirectoryInspector: Sendable {
                 if name.hasSuffix(FormerReplica.suffix) {
                     report.line("\(name): what a replica had promised that left")
                     report.indented { report in text("\(path)/\(name)", into: &report) }
+                    continue
+                }
+                guard UInt32(name) != nil else {
+                    report.line("\(name): on its way, or left over")
                     continue
                 }
                 report.line("group \(name)")
@@ -170,7 +176,8 @@ public struct DataDirectoryInspector: Sendable {
             } else {
                 report.line("no tablet")
             }
-            let others = names.filter { $0 != tablet && $0 != "TABLET" }
+            let others = names.filter { $0 != tablet && $0 != "TABLET" && !ReplicaFolders.isNote($0) }
+            for mark in names where ReplicaFolders.isNote(mark) { report.line("marked as \(mark)") }
             if !others.isEmpty { report.line("on their way, or left over: \(others.joined(separator: ", "))") }
         } catch {
             report.damage(error)

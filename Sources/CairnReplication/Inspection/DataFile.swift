@@ -13,7 +13,7 @@ public struct DataFile: Hashable, Sendable {
         case current
         /// A line or two of text, or none: `NODE_ID`, `TABLET`, marks of replicas that come and go.
         case note
-        /// Contents that count for nothing, to be written over or held as a lock.
+        /// Contents that count for nothing, to be written over, to take room, or held as a lock.
         case idle
         /// On its way to another name, or left over from what was interrupted.
         case unfinished
@@ -38,8 +38,8 @@ public struct DataFile: Hashable, Sendable {
         while let (next, isUnfinished) = waiting.popLast() {
             if let names = try? fileSystem.list(next) {
                 for name in names.sorted().reversed() {
-                    waiting.append(
-                        ("\(next)/\(name)", isUnfinished || GroupHost.isUnfinishedSnapshot(name)))
+                    let goesAway = GroupHost.isUnfinishedSnapshot(name) || ReplicaFolders.isUnfinished(name)
+                    waiting.append(("\(next)/\(name)", isUnfinished || goesAway))
                 }
                 continue
             }
@@ -61,7 +61,7 @@ public struct DataFile: Hashable, Sendable {
     static func kind(of path: String, in fileSystem: any FileSystem) throws(FileError) -> Kind? {
         let name = path.split(separator: "/").last.map(String.init) ?? path
         if name.hasSuffix(".new") { return .unfinished }
-        if SharedLogInspector.isSpare(name) || name == "LOCK" { return .idle }
+        if SharedLogInspector.isSpare(name) || name == "LOCK" || name == "headroom" { return .idle }
         if notes.contains(name) || name.hasSuffix(FormerReplica.suffix) || ReplicaFolders.isNote(name) { return .note }
         if name == "keyring" { return .keyring }
         if SharedLogInspector.isSegment(name) { return .segment }

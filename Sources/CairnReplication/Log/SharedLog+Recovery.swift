@@ -37,16 +37,27 @@ extension SharedLog {
         do throws(FileError) {
             guard try fileSystem.exists(directoryPath) else { return [] }
             var directory = LogDirectory()
-            try readAll(
-                try fileSystem.list(directoryPath).compactMap(segmentNumber).sorted(), directoryPath, fileSystem,
-                &directory)
+            var changes: [GroupID: [(position: LogPosition, members: Configuration)]] = [:]
+            let numbers = try fileSystem.list(directoryPath).compactMap(segmentNumber).sorted()
+            try readAll(numbers, directoryPath, fileSystem, &directory) { tag, record in
+                guard tag.kind == .entry || tag.kind == .relocatedEntry, let entry = EntryRecord.entry(of: record.body),
+                    entry.kind == .configuration, let members = Configuration(decoding: entry.payload)
+                else { return }
+                changes[tag.group, default: []].append((entry.position, members))
+            }
             directory.judgeDamage(directoryPath: directoryPath)
             return directory.groups.filter { !$0.value.isDestroyed }.sorted { $0.key < $1.key }.map { group, records in
-                GroupLogSummary(
-                    group: group,
+                // Some of the entries that were read have given way to others since.
+                let standing = changes[group, default: []].filter {
+                    let offset = $0.position.index - records.base.index - 1
+                    return records.places.indices.contains(offset) && records.places[offset].term == $0.position.term
+                }
+                return GroupLogSummary(
+                    group: group, base: records.base,
                     last: LogPosition(
                         term: records.places.last?.term ?? records.base.term, index: records.last),
-                    committed: records.hardState.commit,
+                    term: records.hardState.term, committed: records.hardState.commit,
+                    configuration: standing.max { $0.position < $1.position },
                     damage: records.damage.map { "its log is damaged: \($0.file): \($0.reason)" })
             }
         } catch {
@@ -76,6 +87,9 @@ extension SharedLog {
         var directory = LogDirectory()
         try readAll(numbers, directoryPath, fileSystem, &directory)
         directory.judgeDamage(directoryPath: directoryPath)
+        if let free = try? fileSystem.freeSpace(at: directoryPath), free <= options.spaceReserveBytes {
+            try makeRoom(of: directory, &spares, fileSystem)
+        }
 
         var number: UInt32 = 1
         var previousEnd: UInt64 = 0
@@ -93,6 +107,7 @@ extension SharedLog {
             number = directory.segments.last!.number + 1
             previousEnd = directory.segments.last!.end
         }
+        try removeStale(&spares, fileSystem)
         let fills = options.fillsAhead && hasRoomForSpares(in: directoryPath, options, fileSystem)
         let segment = try begin(
             number, previousEnd: previousEnd, in: directoryPath, spares: &spares,
@@ -108,6 +123,18 @@ extension SharedLog {
                 segment: segment, number: number, spares: spares, sparesMade: sparesMade))
         try log.settle(damaged)
         return log
+    }
+
+    /// Gives a full disk what the log holds for speed alone: its spares, and what lies behind the ends of its segments.
+    private static func makeRoom(
+        of directory: LogDirectory, _ spares: inout [String], _ fileSystem: any FileSystem
+    ) throws(FileError) {
+        while let spare = spares.popLast() { try fileSystem.remove(spare) }
+        for segment in directory.segments where try fileSystem.size(of: segment.path) > segment.end {
+            let file = try fileSystem.openForWriting(segment.path)
+            try file.truncate(to: segment.end)
+            try file.close()
+        }
     }
 
     /// Brings to the disk what the kernel may hold of the segment that was written last: what this start shows, the next must find.
@@ -152,7 +179,8 @@ extension SharedLog {
     }
 
     private static func readAll(
-        _ numbers: [UInt32], _ directoryPath: String, _ fileSystem: any FileSystem, _ directory: inout LogDirectory
+        _ numbers: [UInt32], _ directoryPath: String, _ fileSystem: any FileSystem, _ directory: inout LogDirectory,
+        see: (LogRecordTag, LogRecord) -> Void = { _, _ in }
     ) throws(FileError) {
         // Each segment's header says where the one before it ends.
         var ends: [UInt64?] = []
@@ -194,6 +222,7 @@ extension SharedLog {
                             .unsupported, .decode, path: path, offset: record.offset,
                             reason: "a record that this version does not know")
                     }
+                    see(tag, record)
                 }
             }
             directory.segments[directory.segments.count - 1].end = reader.position

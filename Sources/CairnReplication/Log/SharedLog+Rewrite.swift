@@ -12,6 +12,9 @@ extension SharedLog {
         while true {
             let isDone = try writer.withLock { state throws(SharedLogError) -> Bool? in
                 if let failure = state.failure { throw failure }
+                do throws(FileError) { try Self.removeStale(&state.spares, fileSystem) } catch {
+                    throw SharedLogError(.io, error)
+                }
                 if state.segment.header.cipher.keyID != keyring.activeID {
                     try flush(&state)
                     try rotate(&state)

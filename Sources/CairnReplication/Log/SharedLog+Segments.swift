@@ -136,7 +136,9 @@ extension SharedLog {
         }
         guard mayGo else { return false }
         do throws(FileError) {
-            if state.spares.count < options.sparesMax, hasRoomForSpares {
+            // Nobody counts spares among the files under a key, so none may outlast its key.
+            let isUnderActiveKey = segment.cipher?.label.keyID == fileSystem.keyring?.activeID
+            if state.spares.count < options.sparesMax, isUnderActiveKey, hasRoomForSpares {
                 state.sparesMade += 1
                 let spare = directoryPath + "/" + Self.sparePrefix + String(state.sparesMade)
                 try fileSystem.rename(segment.path, to: spare)
@@ -152,6 +154,16 @@ extension SharedLog {
             throw state.failure!
         }
         return true
+    }
+
+    /// Removes the spares that hold records in the clear or under an older key, where data is encrypted.
+    static func removeStale(_ spares: inout [String], _ fileSystem: any FileSystem) throws(FileError) {
+        guard let active = fileSystem.keyring?.activeID else { return }
+        for spare in spares where try RecordLogWriter.holdsRecords(spare, notUnder: active, in: fileSystem) {
+            try fileSystem.remove(spare)
+            spares.removeAll { $0 == spare }
+            try fileSystem.synchronizeDirectory(type(of: fileSystem).directory(of: spare))
+        }
     }
 
     private var hasRoomForSpares: Bool {

@@ -6,7 +6,8 @@ import CairnRaft
 /// Log and hard state go with a replica, but others may count on them still: a node that does not know yet that the members have
 /// changed may ask for a vote under the old configuration. A replica that came back empty would give it, although its former
 /// self had acknowledged what the asker lacks, or had voted for another in that term; and two leaders might serve at once.
-/// So the new replica votes as its former self would.
+/// So the new replica votes as its former self would. A recovery puts a promise of its own in that place
+/// (``ReplicaFolders/noteRecovery(of:in:)``).
 ///
 /// Two lines of text in `groups/GROUP.left`: `term T vote N` (0 for none) and `last T/I`.
 struct FormerReplica: Hashable {

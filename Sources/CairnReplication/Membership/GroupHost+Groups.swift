@@ -43,7 +43,9 @@ extension GroupHost {
             index.insert(replica)
             replicas.append(replica)
             replica.core.setAbsent(absentPeers, now: now)
+            replica.core.setDeclinesOffice(declinesOffices)
             markDirty(replica)
+            if let deadlock = deadlock(of: replica) { onGroupFailure?(deadlock) }
         } catch {
             refused[group] = error
             if error.code == .damaged || error.code == .logGap, isNewcomer || voters.contains(where: { $0 != node }) {
@@ -51,6 +53,16 @@ extension GroupHost {
             }
             throw error
         }
+    }
+
+    /// Why a replica that knows of no other member never leads: a former one here had a longer log. Nil when it may.
+    func deadlock(of replica: Replica) -> ReplicationError? {
+        guard !replica.hasPeers, replica.core.leader == nil, replica.core.votingPosition > replica.core.status.last
+        else { return nil }
+        return ReplicationError(
+            .logGap, group: replica.group,
+            "the only voter does not lead, because \(FormerReplica.path(of: replica.group, in: directory)) says that "
+                + "the log went further: if no other node has the group, see 'cairn recover --help'")
     }
 
     /// Voters of a group that this node knows nothing of yet. No node has this number.

@@ -1,4 +1,5 @@
 public import CairnFiles
+import CairnRaft
 
 /// The folders of a node's replicas, one a group: how one comes and goes, so that a crash leaves nothing that could be taken
 /// for a replica.
@@ -7,7 +8,7 @@ public import CairnFiles
 /// GROUP/            a replica
 /// GROUP/newcomer    it was made after its group had begun; see GroupHost.add
 /// GROUP/leaving     it is not to be opened again
-/// GROUP.left        what a replica that left had promised
+/// GROUP.left        what a replica that left had promised, or whom a recovery has it follow
 /// GROUP.rejoins     the group goes on without the replica, which is to be made anew
 /// GROUP.new/        one that is being made
 /// GROUP.gone/       one that is being deleted
@@ -19,9 +20,14 @@ public struct ReplicaFolders: Sendable {
     private static let newcomerMark = "newcomer"
     private static let leavingMark = "leaving"
 
-    /// Whether a file of that name is one of those by which a replica is known to come or go.
+    /// Whether a file of that name is one of those by which a replica is known to come or go. They are empty.
     static func isNote(_ name: String) -> Bool {
         name == newcomerMark || name == leavingMark || name.hasSuffix(rejoinsSuffix)
+    }
+
+    /// Whether a folder of that name is a replica that is being made or deleted.
+    static func isUnfinished(_ name: String) -> Bool {
+        [newSuffix, goneSuffix].contains { name.hasSuffix($0) && UInt32(name.dropLast($0.count)) != nil }
     }
 
     /// The folder that holds the others.
@@ -39,8 +45,14 @@ public struct ReplicaFolders: Sendable {
     /// Whether the node holds a replica of the group.
     public func hasReplica(of group: GroupID) throws(FileError) -> Bool { try fileSystem.exists(path(of: group)) }
 
+    /// Whether the node holds a replica of the group that its next start would open, and not delete.
+    package func staysOpen(_ group: GroupID) throws(FileError) -> Bool {
+        guard try hasReplica(of: group), try !rejoins(group) else { return false }
+        return try !fileSystem.exists("\(path(of: group))/\(Self.leavingMark)")
+    }
+
     /// Whether the replica was made by ``makeNewcomer(of:)``.
-    func isNewcomer(_ group: GroupID) throws(FileError) -> Bool {
+    package func isNewcomer(_ group: GroupID) throws(FileError) -> Bool {
         try fileSystem.exists("\(path(of: group))/\(Self.newcomerMark)")
     }
 
@@ -108,14 +120,40 @@ public struct ReplicaFolders: Sendable {
             guard let group = UInt32(name).map({ GroupID($0) }),
                 try fileSystem.exists("\(path(of: group))/\(Self.leavingMark)")
             else { continue }
-            if log.groups[group] != nil {
-                var batch = LogBatch(id: 0)
-                log.open(group).destroy(in: &batch)
-                try log.append(batch)
-                try log.synchronize()
-            }
-            try remove(group)
+            try discard(group, log)
         }
+    }
+
+    /// Has the log forget a group that is not hosted, and deletes whatever files its replica has.
+    ///
+    /// - Throws: `FileError` or `SharedLogError`.
+    package func discard(_ group: GroupID, _ log: SharedLog) throws {
+        if log.groups[group] != nil {
+            var batch = LogBatch(id: 0)
+            log.open(group).destroy(in: &batch)
+            try log.append(batch)
+            try log.synchronize()
+        }
+        if try hasReplica(of: group) { try remove(group) }
+    }
+
+    /// The term and the end of the log of a former replica here; zero for none. Where that cannot be read the replica
+    /// takes no part, as if no log were long enough for it.
+    package func promise(in group: GroupID) -> (term: Term, last: LogPosition) {
+        do throws(ReplicationError) {
+            let former = try FormerReplica.read(group, in: directory, fileSystem)
+            return (former?.term ?? .zero, former?.last ?? .zero)
+        } catch {
+            return (.zero, LogPosition(term: Term(.max), index: .zero))
+        }
+    }
+
+    /// Notes that a recovery names the group's only voter in `term`. No replica here stands for election, or votes for
+    /// one, that lacks an entry of that term. What a former replica had promised is given up with the lost nodes.
+    package func noteRecovery(of group: GroupID, in term: Term) throws(FileError) {
+        try fileSystem.createDirectory(directory)
+        try FormerReplica(term: term, vote: nil, last: LogPosition(term: term, index: .zero))
+            .write(group, in: directory, fileSystem)
     }
 
     /// Deletes the files of a replica, which must be closed, and which the log has forgotten.

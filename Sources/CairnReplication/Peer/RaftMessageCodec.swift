@@ -71,6 +71,7 @@ enum RaftMessageCodec {
             frame.appendInteger(response.transferToken)
             frame.append(response.isShortOfSpace ? 1 : 0)
             frame.append(response.isQuiet ? 1 : 0)
+            if response.promise != 0 { frame.appendInteger(response.promise) }
         case .commit(let position):
             head(.commit)
             append(position)
@@ -140,7 +141,8 @@ enum RaftMessageCodec {
             decoded = .heartbeatResponse(
                 Message.HeartbeatResponse(
                     round: try reader.integer(), sentAt: try reader.integer(), clock: try reader.integer(),
-                    transferToken: try reader.integer(), isShortOfSpace: try flag(&reader), isQuiet: try flag(&reader)))
+                    transferToken: try reader.integer(), isShortOfSpace: try flag(&reader), isQuiet: try flag(&reader),
+                    promise: reader.remaining > 0 ? try reader.integer() : 0))
         case .commit:
             decoded = .commit(try position(&reader))
         case .preVoteRequest:

@@ -402,6 +402,11 @@ extension GroupHost {
             replica.damagedSnapshot = (metadata.position.index, refusal)
             onGroupFailure?(refusal)
             return end(receiver, of: replica, .failed)
+        } catch let error as ReplicationError where error.code == .snapshotIO {
+            // The leader sends another one after a pause.
+            replica.core.snapshotRefused(metadata)
+            onGroupFailure?(error)
+            return end(receiver, of: replica, .failed)
         } catch {
             fail(
                 replica,
