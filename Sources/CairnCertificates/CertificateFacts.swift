@@ -1,93 +1,160 @@
 import Foundation
-import SwiftASN1
-import X509
+internal import CX509
 
-/// What Cairn reads of a certificate. Whether to believe it is for TLS to say.
+/// What Cairn reads of a certificate. Whether to believe it is for ``Trust`` to say.
+///
+/// Safety: pointers into a certificate are used only while ``CryptoObject/with(_:)`` lends it.
 package struct CertificateFacts: Sendable {
-    /// In the form of RFC 4514, which is also the name of the user that logs in with it.
-    package let subject: String
-    package let issuer: String
-    package let serialNumber: SerialNumber
-    package let begins: Date
-    package let ends: Date
-    package let hosts: [String]
-    package let isAuthority: Bool
-    /// Whether it may stand at the accepting end of a connection, and at the calling end.
-    package let mayServe: Bool
-    package let mayCall: Bool
-    /// The subject's organisation, unit and domain components, in order.
-    private let home: [String]
+    let object: CryptoObject
 
-    package init(der: [UInt8]) throws { try self.init(Certificate(derEncoded: der)) }
-
-    init(_ certificate: Certificate) throws {
-        subject = certificate.subject.description
-        issuer = certificate.issuer.description
-        serialNumber = SerialNumber(certificate.serialNumber.bytes)
-        (begins, ends) = (certificate.notValidBefore, certificate.notValidAfter)
-        hosts = try (certificate.extensions.subjectAlternativeNames ?? SubjectAlternativeNames()).compactMap { name in
-            switch name {
-            case .dnsName(let host): host
-            case .ipAddress(let address): Self.text(ofAddress: Array(address.bytes))
-            default: nil
-            }
+    package init(der: [UInt8]) throws(CertificateError) {
+        let parsed = unsafe der.withUnsafeBufferPointer { bytes in
+            var next = bytes.baseAddress
+            return unsafe CryptoObject(d2i_X509(nil, &next, bytes.count), free: X509_free)
         }
-        isAuthority =
-            if case .isCertificateAuthority? = try certificate.extensions.basicConstraints { true } else { false }
-        let uses = try certificate.extensions.extendedKeyUsage
-        (mayServe, mayCall) = (uses?.contains(.serverAuth) ?? true, uses?.contains(.clientAuth) ?? true)
-        let kinds: [ASN1ObjectIdentifier] = [
-            .RDNAttributeType.organizationName, .RDNAttributeType.organizationalUnitName,
-            .RDNAttributeType.domainComponent,
-        ]
-        home = certificate.subject.joined().filter { kinds.contains($0.type) }.map(\.description).sorted()
+        guard let parsed else { throw CertificateError("a certificate is damaged") }
+        object = parsed
+    }
+
+    /// Takes a reference of its own.
+    init?(sharing certificate: OpaquePointer?) {
+        guard unsafe X509_up_ref(certificate) == 1, let shared = unsafe CryptoObject(certificate, free: X509_free)
+        else { return nil }
+        object = shared
     }
 
     /// The certificates of a file in PEM.
     package static func all(in pem: PEM) throws -> [CertificateFacts] {
-        try pem.blocks("CERTIFICATE").map(CertificateFacts.init(der:))
+        try pem.blocks("CERTIFICATE").map { try CertificateFacts(der: $0) }
+    }
+
+    /// As `openssl x509 -nameopt RFC2253` prints it, which is also the name of the user that logs in with it.
+    package var subject: String { unsafe object.with { unsafe Self.text(ofName: X509_get_subject_name($0)) } }
+
+    package var issuer: String { unsafe object.with { unsafe Self.text(ofName: X509_get_issuer_name($0)) } }
+
+    /// The subject as the certificate has it, in DER.
+    package var encodedSubject: [UInt8] {
+        unsafe object.with { certificate in
+            var start: UnsafePointer<UInt8>?
+            var count = 0
+            guard unsafe X509_NAME_get0_der(X509_get_subject_name(certificate), &start, &count) == 1 else { return [] }
+            return unsafe Array(UnsafeBufferPointer(start: start, count: count))
+        }
+    }
+
+    /// In hexadecimal digits.
+    package var serialNumber: String {
+        let bytes = unsafe object.with { unsafe Self.bytes(of: X509_get0_serialNumber($0)) }
+        return bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+    }
+
+    package var ends: Date {
+        unsafe object.with { certificate in
+            var time = unsafe tm()
+            guard unsafe ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &time) == 1 else { return .distantPast }
+            return Date(timeIntervalSince1970: TimeInterval(unsafe timegm(&time)))
+        }
+    }
+
+    /// The names and addresses among its alternative names.
+    package var hosts: [String] {
+        unsafe object.with { certificate in
+            let names = unsafe OpaquePointer(X509_get_ext_d2i(certificate, NID_subject_alt_name, nil, nil))
+            defer { unsafe GENERAL_NAMES_free(names) }
+            return (0..<max(0, unsafe OPENSSL_sk_num(names))).compactMap { index -> String? in
+                var kind: Int32 = 0
+                let name = unsafe OPENSSL_sk_value(names, index)?.assumingMemoryBound(to: GENERAL_NAME.self)
+                let value = unsafe GENERAL_NAME_get0_value(name, &kind)
+                guard kind == GEN_DNS || kind == GEN_IPADD else { return nil }
+                let bytes = unsafe Self.bytes(of: value?.assumingMemoryBound(to: ASN1_STRING.self))
+                return kind == GEN_DNS ? String(decoding: bytes, as: UTF8.self) : Self.text(ofAddress: bytes)
+            }
+        }
+    }
+
+    /// Whether a caller who wants that name or address accepts it.
+    package func names(_ host: String) -> Bool {
+        unsafe object.with { unsafe X509_check_ip_asc($0, host, 0) == 1 || X509_check_host($0, host, 0, 0, nil) == 1 }
+    }
+
+    package var isAuthority: Bool {
+        unsafe object.with { unsafe X509_get_extension_flags($0) & UInt32(EXFLAG_CA) != 0 }
+    }
+
+    /// Whether it may stand at the accepting end of a connection.
+    package var mayServe: Bool { hasUse(XKU_SSL_SERVER) }
+
+    /// Whether its own key is one that signs with RSA-PSS alone, as against an RSA key.
+    package var hasPSSKey: Bool {
+        unsafe object.with { certificate in
+            guard let key = unsafe X509_get0_pubkey(certificate) else { return false }
+            return unsafe EVP_PKEY_get_base_id(key) == NID_rsassaPss
+        }
     }
 
     /// Whether nodes could know each other by it.
-    package var canNameNode: Bool { !home.isEmpty && mayServe && mayCall && !isAuthority }
+    package var canNameNode: Bool { !home.isEmpty && mayServe && hasUse(XKU_SSL_CLIENT) && !isAuthority }
 
     /// Whether it is that of a node of the same cluster as `own`. An authority signs for users and for other services
     /// too, so its signature is not enough. As in MongoDB, the subjects have to agree in O, OU and DC.
     package func isOfNode(beside own: CertificateFacts) -> Bool { canNameNode && home == own.home }
 
+    /// Whether both have one issuer, number and key. Their bytes may differ: anybody can turn a signature of ECDSA
+    /// into a second one that holds too.
+    func isSame(as other: CertificateFacts) -> Bool {
+        unsafe object.with { own in
+            unsafe other.object.with { other in
+                unsafe X509_issuer_and_serial_cmp(own, other) == 0
+                    && X509_PUBKEY_eq(X509_get_X509_PUBKEY(own), X509_get_X509_PUBKEY(other)) == 1
+            }
+        }
+    }
+
+    private func hasUse(_ use: Int32) -> Bool {
+        unsafe object.with { unsafe X509_get_extended_key_usage($0) & UInt32(use) != 0 }
+    }
+
+    /// The subject's organisations, units and domain components, sorted.
+    private var home: [String] {
+        unsafe object.with { certificate in
+            let name = unsafe X509_get_subject_name(certificate)
+            return (0..<(unsafe X509_NAME_entry_count(name))).compactMap { index -> String? in
+                let entry = unsafe X509_NAME_get_entry(name, index)
+                let kind = unsafe OBJ_obj2nid(X509_NAME_ENTRY_get_object(entry))
+                guard [NID_organizationName, NID_organizationalUnitName, NID_domainComponent].contains(kind) else {
+                    return nil
+                }
+                let value = unsafe Self.printed {
+                    unsafe ASN1_STRING_print_ex($0, X509_NAME_ENTRY_get_data(entry), cairn_rfc2253_flags())
+                }
+                return "\(kind)=\(value)"
+            }.sorted()
+        }
+    }
+
+    private static func text(ofName name: OpaquePointer?) -> String {
+        unsafe printed { unsafe X509_NAME_print_ex($0, name, 0, cairn_rfc2253_flags()) }
+    }
+
+    /// What `print` writes to a stream of libcrypto. It is empty after a failure: half a name may be another's.
+    private static func printed(_ print: (OpaquePointer?) -> Int32) -> String {
+        guard let stream = unsafe BIO_new(BIO_s_mem()) else { return "" }
+        defer { unsafe BIO_free(stream) }
+        guard unsafe print(stream) >= 0 else { return "" }
+        let count = unsafe BIO_ctrl_pending(stream)
+        var bytes = [UInt8](repeating: 0, count: count)
+        return unsafe BIO_read(stream, &bytes, Int32(count)) == count ? String(decoding: bytes, as: UTF8.self) : ""
+    }
+
+    private static func bytes(of string: UnsafePointer<ASN1_STRING>?) -> [UInt8] {
+        unsafe Array(UnsafeBufferPointer(start: ASN1_STRING_get0_data(string), count: Int(ASN1_STRING_length(string))))
+    }
+
     private static func text(ofAddress bytes: [UInt8]) -> String {
         guard bytes.count == 16 else { return bytes.map { "\($0)" }.joined(separator: ".") }
         let words = stride(from: 0, to: 16, by: 2).map { Int(bytes[$0]) << 8 | Int(bytes[$0 + 1]) }
         return words.map { String($0, radix: 16) }.joined(separator: ":")
-    }
-}
-
-package struct SerialNumber: Hashable, Sendable, CustomStringConvertible {
-    private let bytes: [UInt8]
-
-    /// Big-endian; leading zeros do not count.
-    init(_ bytes: some Collection<UInt8>) { self.bytes = Array(bytes.drop { $0 == 0 }) }
-
-    package var description: String { bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
-
-    /// Those that a file revokes. It has revocation lists, or the certificates themselves. A list's signature is not
-    /// checked: the file is the owner's, and all that it can do is refuse.
-    package static func revoked(in pem: PEM) throws -> Set<SerialNumber> {
-        var numbers = Set(try CertificateFacts.all(in: pem).map(\.serialNumber))
-        func parts(_ node: ASN1Node?) -> [ASN1Node] {
-            if case .constructed(let parts)? = node?.content { Array(parts) } else { [] }
-        }
-        for list in pem.blocks("X509 CRL") {
-            // RFC 5280, 5.1: the sequences of a list are its algorithm, its issuer, and its entries if it has any.
-            let sequences = parts(parts(try DER.parse(list)).first).filter { $0.identifier == .sequence }
-            for entry in parts(sequences.dropFirst(2).first) {
-                guard case .primitive(let number)? = parts(entry).first?.content else {
-                    throw CertificateError("an entry of the revocation list has no serial number")
-                }
-                numbers.insert(SerialNumber(number))
-            }
-        }
-        return numbers
     }
 }
 

@@ -1,5 +1,4 @@
 import Foundation
-import SwiftASN1
 
 /// The blocks of a file in PEM, whatever its line ends are and whatever stands between them.
 package struct PEM: Sendable {
@@ -32,10 +31,19 @@ package struct PEM: Sendable {
         guard open == nil else { throw CertificateError("it ends in the middle of a block") }
     }
 
+    package init(file path: String) throws(CertificateError) {
+        guard let data = FileManager.default.contents(atPath: path) else {
+            throw CertificateError("\(path) cannot be read")
+        }
+        do { try self.init(Array(data)) } catch { throw CertificateError("\(path): \(error)") }
+    }
+
     package func blocks(_ label: String) -> [[UInt8]] { all.filter { $0.label == label }.map(\.der) }
 
     /// The first private key, as PEM of its own.
     package var privateKey: String? {
-        all.first { $0.label.hasSuffix("PRIVATE KEY") }.map { PEMDocument(type: $0.label, derBytes: $0.der).pemString }
+        guard let (label, der) = all.first(where: { $0.label.hasSuffix("PRIVATE KEY") }) else { return nil }
+        let lines = Data(der).base64EncodedString(options: [.lineLength64Characters, .endLineWithLineFeed])
+        return "-----BEGIN \(label)-----\n\(lines.trimmingCharacters(in: .newlines))\n-----END \(label)-----"
     }
 }

@@ -392,9 +392,10 @@ def test_E14_another_machine_gets_no_first_user_and_no_page_without_a_certificat
             node.wait()
 
         settings = {"CAIRN_CLUSTER_NODES": settings["CAIRN_CLUSTER_NODES"]}
+        settings["CAIRN_SECURITY_OPEN"] = "true"
         with (tmp_path / "log").open("w") as log:
             node = subprocess.Popen(
-                [*here, CAIRN, "serve", "--data", tmp_path / "data"],
+                [*here, CAIRN, "serve", "--data", tmp_path / "open"],
                 env=os.environ | settings,
                 stderr=log,
             )

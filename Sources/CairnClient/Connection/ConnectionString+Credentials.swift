@@ -1,3 +1,4 @@
+internal import CairnCertificates
 internal import NIOSSL
 import CairnBSON
 import CairnSecurity
@@ -40,7 +41,7 @@ extension ConnectionString {
         return if let found { try decoded(found.dropFirst(name.count + 1)) } else { nil }
     }
 
-    private static func tls(_ options: Substring) throws(ClientError) -> NIOSSLContext? {
+    private static func tls(_ options: Substring) throws(ClientError) -> Connector.TLS? {
         let (authority, own) = (try option("tlsCAFile", in: options), try option("tlsCertificateKeyFile", in: options))
         let switches = [try option("tls", in: options), try option("ssl", in: options)].compactMap { $0?.lowercased() }
         // Whatever is not "false" asks for TLS: a typing error must not mean the clear.
@@ -49,18 +50,23 @@ extension ConnectionString {
             throw ClientError(.badAddress, "one option turns TLS off, and another asks for it")
         }
         var configuration = TLSConfiguration.makeClientConfiguration().restricted
-        var reading = authority
         do {
-            if let authority { configuration.trustRoots = .certificates(try NIOSSLCertificate.fromPEMFile(authority)) }
-            reading = own
+            let authorities = try authority.map { try CertificateFacts.all(in: try PEM(file: $0)) }
+            if let authority, authorities?.isEmpty == true { throw CertificateError("\(authority) has no certificate") }
             if let own {
-                configuration.certificateChain = try NIOSSLCertificate.fromPEMFile(own).map { .certificate($0) }
-                configuration.privateKey = .privateKey(try NIOSSLPrivateKey(file: own, format: .pem))
+                let pem = try PEM(file: own)
+                let chain = try pem.blocks("CERTIFICATE").map { try NIOSSLCertificate(bytes: $0, format: .der) }
+                guard !chain.isEmpty, let key = pem.privateKey else {
+                    throw CertificateError("\(own) needs a certificate and its key")
+                }
+                configuration.certificateChain = chain.map { .certificate($0) }
+                configuration.privateKey = .privateKey(try NIOSSLPrivateKey(bytes: Array(key.utf8), format: .pem))
             }
-            return try NIOSSLContext(configuration: configuration)
+            return Connector.TLS(
+                try NIOSSLContext(configuration: configuration), trust: Trust(authorities: authorities))
         } catch {
-            throw ClientError(
-                .badAddress, "\(reading ?? "the system's authorities") cannot be read as PEM; see 'cairn cert show'")
+            let problem = error is CertificateError ? "\(error)" : "TLS cannot use \(own ?? "its settings")"
+            throw ClientError(.badAddress, "\(problem); see 'cairn cert show'")
         }
     }
 

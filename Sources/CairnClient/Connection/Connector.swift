@@ -1,3 +1,4 @@
+package import CairnCertificates
 package import NIOCore
 import NIOPosix
 package import NIOSSL
@@ -6,14 +7,16 @@ package import NIOSSL
 package struct Connector: Sendable {
     package struct TLS: Sendable {
         let context: NIOSSLContext
-        let check: @Sendable (NIOSSLCertificate?, any Channel) throws -> Void
+        let trust: Trust
+        let check: @Sendable ([CertificateFacts], any Channel) throws -> Void
 
-        /// - Parameter check: may refuse a certificate that TLS has accepted.
+        /// - Parameter check: may refuse a chain that `trust` has verified.
         package init(
-            _ context: NIOSSLContext,
-            check: @escaping @Sendable (NIOSSLCertificate?, any Channel) throws -> Void = { _, _ in }
+            _ context: NIOSSLContext, trust: Trust,
+            check: @escaping @Sendable ([CertificateFacts], any Channel) throws -> Void = { _, _ in }
         ) {
             self.context = context
+            self.trust = trust
             self.check = check
         }
     }
@@ -44,8 +47,8 @@ package struct Connector: Sendable {
         // A name may have several addresses, so TLS begins on the channel that has won.
         return bootstrap.connect(host: host, port: port).flatMap { channel in
             let secured = eventLoop.makePromise(of: (any Channel).self)
-            let handshake = Handshake(timeout: timeout) { certificate in
-                try tls.check(certificate, channel)
+            let handshake = Handshake(timeout: timeout, trust: tls.trust, of: .server) { chain in
+                try tls.check(chain, channel)
                 try setUp(channel)
             } completion: { failure in
                 if let failure { secured.fail(failure) } else { secured.succeed(channel) }
@@ -53,7 +56,8 @@ package struct Connector: Sendable {
             do {
                 // An address is no name for SNI. It is compared with the certificate all the same.
                 let name = (try? SocketAddress(ipAddress: host, port: port)) == nil ? host : nil
-                let handler = try NIOSSLClientHandler(context: tls.context, serverHostname: name)
+                let handler = try NIOSSLClientHandler(
+                    context: tls.context, serverHostname: name, customVerificationCallback: handshake.verify)
                 try channel.pipeline.syncOperations.addHandler(handshake)
                 try channel.pipeline.syncOperations.addHandler(handler, position: .first)
             } catch {

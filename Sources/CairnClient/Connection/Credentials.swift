@@ -1,4 +1,3 @@
-internal import NIOSSL
 import CairnBSON
 import CairnQuery
 import CairnSecurity
@@ -14,7 +13,7 @@ package struct Credentials: Hashable, Sendable {
         case certificate
     }
 
-    var tls: NIOSSLContext?
+    var tls: Connector.TLS?
     var login: Login?
 
     package var logsIn: Bool { login != nil }
@@ -135,7 +134,7 @@ extension WireConnection {
         do throws(ConnectionError) {
             connection = try await connect(
                 host: host, port: port, on: eventLoop,
-                by: Connector(timeout: timeout, tls: credentials?.tls.map { Connector.TLS($0) }),
+                by: Connector(timeout: timeout, tls: credentials?.tls),
                 endsWhenSilent: endsWhenSilent)
         } catch {
             throw ClientError(.unreachable, "\(error)")

@@ -1,3 +1,4 @@
+import CairnCertificates
 import Crypto
 import Foundation
 import Glibc
@@ -5,8 +6,8 @@ import SwiftASN1
 import X509
 
 /// A cluster's own certificate authority. All its keys are P-256, which every driver's TLS has.
-package struct Authority {
-    package enum Holder {
+struct Authority {
+    enum Holder {
         /// The names and addresses by which clients and peers reach it.
         case node(hosts: [String])
         case user(String)
@@ -19,7 +20,7 @@ package struct Authority {
     private static let earlier: TimeInterval = 86_400
 
     /// A new one.
-    package init(organization: String, until end: Date) throws {
+    init(organization: String, until end: Date) throws {
         key = Certificate.PrivateKey(P256.Signing.PrivateKey())
         let name = try DistinguishedName {
             OrganizationName(organization)
@@ -36,7 +37,7 @@ package struct Authority {
             }, issuerPrivateKey: key)
     }
 
-    package init(certificate: PEM, key: PEM) throws {
+    init(certificate: PEM, key: PEM) throws {
         guard let der = certificate.blocks("CERTIFICATE").first, let text = key.privateKey else {
             throw CertificateError("an authority needs its certificate and its private key")
         }
@@ -47,12 +48,12 @@ package struct Authority {
         }
     }
 
-    package func certificateText() throws -> String { try certificate.serializeAsPEM().pemString + "\n" }
+    func certificateText() throws -> String { try certificate.serializeAsPEM().pemString + "\n" }
 
-    package func keyText() throws -> String { try key.serializeAsPEM().pemString + "\n" }
+    func keyText() throws -> String { try key.serializeAsPEM().pemString + "\n" }
 
     /// A certificate and its new private key in one text, as drivers and nodes take them.
-    package func issue(to holder: Holder, until end: Date) throws -> String {
+    func issue(to holder: Holder, until end: Date) throws -> String {
         let own = Certificate.PrivateKey(P256.Signing.PrivateKey())
         let (unit, name, hosts, uses): (String, String, [String], [ExtendedKeyUsage.Usage]) =
             switch holder {
