@@ -36,6 +36,7 @@ public final class GroupDatabase {
     /// The transactions that applied state has staged, or finished lately.
     var staged = StagedTransactions()
     let cursors: CursorTable
+    var snapshotLeases = SnapshotLeases()
     let largeTables = LargeTables()
     /// What a leader has beyond the applied state; nil on a follower.
     var evaluator: Evaluator?
@@ -208,6 +209,7 @@ public final class GroupDatabase {
     package func replaceEngine(_ engine: Engine, holding system: SystemSpace) {
         precondition(evaluator == nil, "a leader installs no snapshot")
         cursors.removeAll(engine: self.engine)
+        snapshotLeases.expire(in: self.engine, now: .max)
         self.engine = engine
         damage = nil
         horizon = HistoryHorizon(historyMilliseconds: options.historyMilliseconds)
@@ -286,6 +288,12 @@ public final class GroupDatabase {
     /// The last position whose proposal is applied; zero at the beginning of each term.
     public var appliedPosition: TipPosition { evaluator?.appliedPosition ?? 0 }
 
+    /// The position of the last proposal, closed or open; zero when nothing is under way.
+    package var lastPosition: TipPosition { evaluator?.lastPosition ?? 0 }
+
+    /// The version of one of this term's proposals that was applied lately; nil for any other.
+    package func version(at position: TipPosition) -> Version? { evaluator?.proposals.appliedVersion(at: position) }
+
     /// Whether so much was written and is not applied yet that large writes have to wait: whatever else is written
     /// comes behind it.
     public var hasMuchUnderWay: Bool { evaluator?.hasMuchUnderWay ?? false }
@@ -350,6 +358,7 @@ public final class GroupDatabase {
                     try write(request, by: evaluator, context, mode, prepared, share)
                 }
             }
+            if let session = request.session { evaluator.transactions.abortOlder(than: session) }
             if let prepared, let shipment = prepared.shipment,
                 try evaluator.sendPieces(of: shipment, context, share: share)
             {
@@ -432,6 +441,7 @@ public final class GroupDatabase {
     /// Closes cursors that nobody asked for in a while. Call it every few seconds.
     public func closeIdleCursors(_ context: EvaluationContext) {
         cursors.closeIdle(now: context.monotonicMilliseconds, engine: engine)
+        snapshotLeases.expire(in: engine, now: context.monotonicMilliseconds)
     }
 
     /// What frees the queries whose cursors were closed, for another thread to do; nil when there are none.

@@ -98,31 +98,39 @@ extension DataGroup: ReplicatedStateMachine {
             let table = try fileSystem.list(directory).last { $0.hasSuffix(".sst") }
             if let table { try fileSystem.remove("\(directory)/\(table)") }
         }
-        let tablet = try TabletDirectory.stage(from: directory, in: self.directory, fileSystem)
-        let (engine, system) = try open(staged: tablet)
+        let (tablet, engine, system) = try switchTablet(to: directory)
         // What the old tablet could not flush is in the new one.
         try? database.engine.close()
-        do { try TabletDirectory.switchTo(tablet, in: self.directory, fileSystem) } catch {
-            try? engine.close()
-            throw error
-        }
         database.replaceEngine(engine, holding: system)
         openingDamage = nil
         unpacking = [:]
         endWatches(.met)
-        try TabletDirectory.removeOthers(than: tablet, in: self.directory, fileSystem)
+        // What stays is removed at the next start.
+        try? TabletDirectory.removeOthers(than: tablet, in: self.directory, fileSystem)
     }
 
-    private func open(staged tablet: String) throws -> (Engine, GroupDatabase.SystemSpace) {
+    /// Makes a snapshot's files the tablet on the disk. The old one is not touched, so that it goes on if this fails.
+    private func switchTablet(to source: String) throws -> (String, Engine, GroupDatabase.SystemSpace) {
+        var tablet: String?
         var opened: Engine?
         do {
-            let engine = try openEngine(tablet)
+            let staged = try TabletDirectory.next(in: directory, fileSystem)
+            tablet = staged
+            try TabletDirectory.stage(from: source, as: staged, fileSystem)
+            let engine = try openEngine(staged)
             opened = engine
-            return (engine, try database.readSystemSpace(of: engine))
+            let system = try database.readSystemSpace(of: engine)
+            try TabletDirectory.switchTo(staged, in: directory, fileSystem)
+            return (staged, engine, system)
         } catch {
             try? opened?.close()
-            try? fileSystem.removeTree(tablet)
-            throw Self.isDamage(error) ? ReplicationError(.damaged, group: group, "\(error)") : error
+            if let tablet {
+                // A switch that shows and may not be durable leaves it to the next start which tablet counts.
+                guard try TabletDirectory.current(in: directory, fileSystem) != tablet else { throw error }
+                try? fileSystem.removeTree(tablet)
+            }
+            if Self.isDamage(error) { throw ReplicationError(.damaged, group: group, "\(error)") }
+            throw ReplicationError(.snapshotIO, group: group, "a snapshot could not be installed: \(error)")
         }
     }
 

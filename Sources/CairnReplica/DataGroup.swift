@@ -374,6 +374,7 @@ public final class DataGroup {
         noteShare(of: waiting, evaluation, from: began, to: noteWork(on: waiting.request, from: began))
         if evaluation.wrote {
             waiting.place = 0
+            waiting.wroteAt = database.lastPosition
             // A share of a large request makes a whole entry.
             if case .unfinished = evaluation.outcome {
                 openBytes += options.batchBytes
@@ -489,16 +490,17 @@ public final class DataGroup {
             database.endShipment(of: waiting.prepared)
         }
         room.release(waiting)
-        waiting.completion(stamped(result, for: waiting.request, waiting.course))
+        waiting.completion(stamped(result, for: waiting.request, waiting.course, wroteAt: waiting.wroteAt))
     }
 
     /// Gives a reply the group's time, if its request had one, and what became of its transaction.
     @inline(__always)
     private func stamped(
-        _ result: Result<GroupReply, GroupFailure>, for request: GroupRequest, _ course: Course
+        _ result: Result<GroupReply, GroupFailure>, for request: GroupRequest, _ course: Course,
+        wroteAt position: TipPosition = 0
     ) -> Result<GroupReply, GroupFailure> {
         guard request.time != .zero, case .success(var reply) = result else { return result }
-        reply.time = database.appliedVersion
+        reply.time = database.version(at: position) ?? database.appliedVersion
         reply.transaction = request.transaction.map(course.mark)
         return .success(reply)
     }

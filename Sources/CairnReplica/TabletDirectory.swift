@@ -30,12 +30,15 @@ enum TabletDirectory {
         return name
     }
 
-    /// Gives the files in `source` names in a new tablet directory, which is a leftover until it is switched to.
-    /// - Returns: its path.
-    static func stage(from source: String, in directory: String, _ fileSystem: any FileSystem) throws -> String {
+    /// The path for the tablet that is to follow the present one.
+    static func next(in directory: String, _ fileSystem: any FileSystem) throws -> String {
         let current = try name(in: directory, fileSystem)
         let number = current.split(separator: "-").dropFirst().first.flatMap { Int($0) } ?? 0
-        let target = "\(directory)/\(first)-\(number + 1)"
+        return "\(directory)/\(first)-\(number + 1)"
+    }
+
+    /// Gives the files in `source` names in a new tablet directory, which is a leftover until it is switched to.
+    static func stage(from source: String, as target: String, _ fileSystem: any FileSystem) throws {
         // A former attempt may have left some of it.
         try fileSystem.removeTree(target)
         try fileSystem.createDirectory(target)
@@ -47,12 +50,13 @@ enum TabletDirectory {
         }
         try fileSystem.synchronizeDirectory(target)
         try fileSystem.removeTree(source)
-        return target
     }
 
     /// Makes what was staged the group's tablet.
     static func switchTo(_ staged: String, in directory: String, _ fileSystem: any FileSystem) throws {
-        try fileSystem.replace("\(directory)/\(pointer)", with: Array(staged.utf8.dropFirst(directory.utf8.count + 1)))
+        let (path, name) = ("\(directory)/\(pointer)", Array(staged.utf8.dropFirst(directory.utf8.count + 1)))
+        // Behind the rename there is no way back, so what fails is done once more, from the beginning.
+        do { try fileSystem.replace(path, with: name) } catch { try fileSystem.replace(path, with: name) }
     }
 
     /// Writes down that the present tablet is damaged and how, for starts that might not notice.

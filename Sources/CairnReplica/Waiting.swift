@@ -11,6 +11,8 @@ final class Waiting {
     /// What was found out about a write, for its next evaluation.
     var prepared: PreparedWrite?
     var course = Course()
+    /// The last proposal in which it has written; 0 for none.
+    var wroteAt: TipPosition = 0
     /// Whether nobody waits for the answer any more.
     var isInterrupted = false
     /// Whether it counts among the loop's large writes.

@@ -72,6 +72,21 @@ import Testing
         #expect(try group.plan(["a": "a"], Self.with()).index == nil && group.database.outdatedIndexes.count == 1)
     }
 
+    @Test func anOldIndexOnAPathWithACombiningMarkServesNothingUntilItIsRebuilt() throws {
+        let (name, path) = ("\u{301}b", "a.\u{301}b")
+        let group = try TestGroup()
+        try group.start([IndexDescriptor.on(1, Document().appending(path, 1))])
+        try group.insert(["_id": 0, "a": .document(Document().appending(name, 5))])
+        let filter = Document().appending(path, 5)
+        #expect(try group.plan(filter).index == nil && group.ids(filter) == [0])
+        let outdated = try #require(group.database.outdatedIndexes.first).indexes
+        try change(group) { $0.addSuccessors(of: outdated) }
+        try group.run(group.request(.buildIndex, ["index": 2]))
+        try change(group) { $0.promote($0.indexes[1]) }
+        #expect(try group.plan(filter).index != nil && group.ids(filter) == [0])
+        try group.validate()
+    }
+
     private static func with(_ more: Document = [:]) -> Document {
         var body = more
         body.set("collation", .document(loose))

@@ -69,11 +69,17 @@ import Testing
     }
 
     @Test func F06_documentsThatChangeAfterTheWalkGetTheEntriesOfTheirNewState() throws {
-        try purge(keeping: 5)
+        try fill(0..<5)
+        try group.update([:], ["$set": ["padding": .text(String(repeating: "x", count: 1_200))]], ["multi": true])
         try group.addIndex(.on(1, ["n": 1], unique: true))
         let request = group.request(.buildIndex, ["index": 1])
         var prepared: PreparedWrite?
-        while prepared?.indexStep == nil { try #require(try group.step(request, .cacheOnly, &prepared) == nil) }
+        // A walk is handed to the loop only when the documents have left memory again after they were fetched.
+        while prepared?.indexStep == nil {
+            try group.update([:], ["$inc": ["round": 1]], ["multi": true])
+            try group.engine.flush()
+            try #require(try group.step(request, .cacheOnly, &prepared) == nil)
+        }
         try group.delete(["_id": 1])
         try group.update(["_id": 2], ["$set": ["n": 1]])
         try group.update(["_id": 3], ["$set": ["other": 1]])

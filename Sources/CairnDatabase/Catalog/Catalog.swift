@@ -144,7 +144,9 @@ struct Catalog {
         case .recording(let scope): recordings[scope] = try value.map(Recording.init(decoding:))
         case .changeLosses: changeLosses = try ChangeLogLosses(decoding: value ?? [])
         case .hasPieces: hasPieces = value != nil
-        case .change, .session, .appliedTerm, .appliedConfiguration, .totalsTrust, .staged, .stagedPart, .piece: break
+        case .change, .session, .appliedTerm, .appliedConfiguration, .totalsTrust, .staged, .stagedPart, .piece,
+            .writeOrder:
+            break
         case nil: throw DatabaseError(.corruption, "a key of the system space is not known: \(Array(key))")
         }
     }

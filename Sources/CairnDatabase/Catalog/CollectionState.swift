@@ -47,7 +47,9 @@ final class IndexState: Sendable {
         var collation = try descriptor.collation.flatMap { try Collation.parse($0) }
         if descriptor.rules == descriptor.wantedRules() {
             rules = .current
-        } else if descriptor.rules == nil, collation == nil || collation?.former != nil {
+        } else if descriptor.rules == nil, !descriptor.hasDotInsideCharacter,
+            collation == nil || collation?.former != nil
+        {
             rules = .former
             collation = collation?.former
         } else {
@@ -64,7 +66,7 @@ final class IndexState: Sendable {
         extractor.hasFormerSparseKeys = rules == .former
         self.extractor = extractor
         paths = descriptor.key.map(\.name.string)
-        routes = paths.map { $0.split(separator: ".").map { BSONString($0) } }
+        routes = paths.map { $0.splitAtDots().map { BSONString($0) } }
         prefix = KeySpace.prefix(collection, descriptor.id) + (descriptor.id == .records ? [0, 0] : [])
         self.flags = flags
         self.readySince = readySince

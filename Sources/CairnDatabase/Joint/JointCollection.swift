@@ -37,6 +37,10 @@ struct JointCollection: Sendable {
             }
         }
         guard let first = parts.first?.collection else { throw .needsDescriptor(have: nil) }
+        // After a recovery one epoch may have been given twice, until the catalog is repaired.
+        guard parts.allSatisfy({ $0.collection.indexes.count == first.indexes.count }) else {
+            throw .staleEpoch(current: epoch)
+        }
         let indexes = first.indexes.indices.map { place in
             var flags: IndexFlags = []
             // One that a group has made since is not used for what was there before.

@@ -54,6 +54,7 @@ public enum KeyDescription {
         case .level: "system: level"
         case .hasPieces: "system: there are pieces"
         case .piece(let shipment, let offset): "system: piece at \(offset) of shipment \(shipment.rawValue)"
+        case .writeOrder: "system: order of the writes"
         }
     }
 

@@ -19,6 +19,7 @@ import CairnStorage
 /// 0 u32 ‖ 15 u16                                     → the level from here on u64 LE; none is level 1
 /// 0 u32 ‖ 16 u16                                     → nothing: there are pieces
 /// 0 u32 ‖ 17 u16 ‖ shipment u64 BE ‖ offset u32 BE   → a piece of a value that is about to be written (Shipment)
+/// 0 u32 ‖ 18 u16                                     → the order of this version's writes (WriteOrder)
 /// ```
 ///
 /// The applied index is not here: it is the mark that the engine stores with every batch. Kinds 6 to 8 are written by
@@ -40,6 +41,7 @@ enum SystemKey: Equatable {
     case level
     case hasPieces
     case piece(Version, offset: UInt32)
+    case writeOrder
 
     enum Kind: UInt16 {
         case descriptor = 1
@@ -58,6 +60,7 @@ enum SystemKey: Equatable {
         case level = 15
         case hasPieces = 16
         case piece = 17
+        case writeOrder = 18
     }
 
     static func prefix(_ kind: Kind) -> [UInt8] {
@@ -95,6 +98,7 @@ enum SystemKey: Equatable {
         case .level: return key(.level)
         case .hasPieces: return key(.hasPieces)
         case .piece(let shipment, let offset): return key(.piece, (shipment.rawValue, 8), (UInt64(offset), 4))
+        case .writeOrder: return key(.writeOrder)
         }
     }
 
@@ -135,6 +139,7 @@ enum SystemKey: Equatable {
         case (.level, 0): self = .level
         case (.hasPieces, 0): self = .hasPieces
         case (.piece, 12): self = .piece(Version(rawValue: number(6, 8)), offset: UInt32(number(14, 4)))
+        case (.writeOrder, 0): self = .writeOrder
         default: return nil
         }
     }

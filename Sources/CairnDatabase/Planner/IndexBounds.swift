@@ -55,7 +55,7 @@ struct IndexBounds {
         for field in index.paths.indices {
             let path = index.paths[field]
             // Entries of one array's elements do not combine: a second field of the same array must not narrow the scan.
-            let root = path.prefix { $0 != "." }
+            let root = path.beforeDot
             if index.isMultikey, boundRoots.contains(root) { break }
             guard
                 let bounds = filter.bounds(

@@ -14,9 +14,9 @@ struct Covering: Sendable {
         guard !index.isMultikey, index.extractor.wildcard == nil else { return nil }
         var isWanted = [Bool](repeating: false, count: index.paths.count)
         var roots: Set<BSONString> = []
-        for need in needs where need != "_id" && !need.hasPrefix("_id.") {
+        for need in needs where need != "_id" && !need.isBelow("_id") {
             // An entry tells of values that are no containers: nothing is below them.
-            let field = index.paths.firstIndex { need == $0 || need.hasPrefix($0 + ".") }
+            let field = index.paths.firstIndex { need == $0 || need.isBelow($0) }
             guard let field, field != index.extractor.hashedField else { return nil }
             // The order of two fields within one document is not kept.
             guard isWanted[field] || roots.insert(index.routes[field][0]).inserted else { return nil }
@@ -24,7 +24,7 @@ struct Covering: Sendable {
         }
         self.index = index
         self.isWanted = isWanted
-        wantsID = needs.contains { $0 == "_id" || $0.hasPrefix("_id.") }
+        wantsID = needs.contains { $0 == "_id" || $0.isBelow("_id") }
     }
 
     /// - Returns: nil when the entry does not tell all that is wanted.

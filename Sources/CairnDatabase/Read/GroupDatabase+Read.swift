@@ -15,7 +15,14 @@ extension GroupDatabase {
         case .getMore: return try getMore(request, context, mode)
         case .killCursors: return answer(killCursors(request))
         case .closeVersion: return try closeVersion(request, context)
-        case .stagedHorizon: return answer(GroupReply(PromiseReply(version: staged.horizon(engine.lastVersion))))
+        case .stagedHorizon:
+            return answer(
+                AppliedState.reply(
+                    horizon: staged.horizon(engine.lastVersion), wallMilliseconds: context.nowMilliseconds,
+                    doubtful: staged.collections(sharedWith: HorizonBody(request.body).doubted)))
+        case .keepSnapshots:
+            snapshotLeases.renew(SnapshotsBody(request.body).versions, in: engine, now: context.monotonicMilliseconds)
+            return answer(GroupReply())
         case .keepTransactions: return answer(keepTransactions(request, context))
         case .events: return try events(request, context, mode)
         case .pastEvents: return try pastEvents(request, mode)
@@ -28,6 +35,10 @@ extension GroupDatabase {
             let isStatistics = request.operation == .statistics
             let collection =
                 isStatistics ? catalog[request.collection]! : try collectionForReading(request)
+            // Sizes are asked for by what a router remembers, which may name other groups or another collection.
+            if isStatistics, request.body.isEmpty, collection.epoch > request.epoch {
+                throw GroupFailure.staleEpoch(current: collection.epoch)
+            }
             var version: Version?
             var overlay: Overlay?
             if let mark = request.transaction {

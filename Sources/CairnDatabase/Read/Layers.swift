@@ -1,3 +1,5 @@
+import CairnStorage
+
 /// Tables of writes that the engine does not have, as a view sees them over it. The youngest that has a key decides.
 ///
 /// A view holds the tables themselves, so whoever gave them out may drop or add some without changing what it shows.
@@ -6,6 +8,8 @@ struct Layers {
     let youngest: TipTable
     /// Youngest first.
     let frozen: [TipTable]
+    /// Of a transaction: where its deletions have left nothing of its snapshot.
+    var gaps: KnownGaps.State?
 
     /// Those that say something, youngest first.
     var tables: [TipTable] { youngest.isEmpty ? frozen : [youngest] + frozen }

@@ -49,7 +49,7 @@ struct ReadView {
         return RangeCursor(
             iterator: try engine.makeIterator(lower: lower, upper: upper, at: version, options: options),
             tables: layers?.tables ?? [], lower: lower, upper: upper, descending: descending, limit: limit,
-            givesUp: passedMax != nil)
+            givesUp: passedMax != nil, gaps: layers?.gaps.map { GapWalk($0) })
     }
 
     /// How far a walk over the records has come at `key`, in slots that lie behind it. Where they are in another order, it is
@@ -99,6 +99,7 @@ final class RangeCursor {
     private let limit: ReadLimit?
     /// Whether a pause of the iterator ends the walk.
     private let givesUp: Bool
+    private var gaps: GapWalk?
     private var isStarted = false
     /// Whether ``iterator`` stands on the current key, so that it has to move on.
     private var iteratorIsCurrent = false
@@ -136,8 +137,9 @@ final class RangeCursor {
 
     init(
         iterator: EngineIterator, tables: [TipTable], lower: ArraySlice<UInt8>, upper: ArraySlice<UInt8>,
-        descending: Bool, limit: ReadLimit?, givesUp: Bool
+        descending: Bool, limit: ReadLimit?, givesUp: Bool, gaps: GapWalk?
     ) {
+        self.gaps = gaps
         self.givesUp = givesUp
         self.limit = limit
         self.iterator = iterator
@@ -206,6 +208,7 @@ final class RangeCursor {
 
     private func merge() throws -> Bool {
         var deletions = 0
+        defer { gaps?.endRow() }
         while true {
             var best: ArraySlice<UInt8>?
             var bestTable: Int?
@@ -230,6 +233,7 @@ final class RangeCursor {
             guard let value = winner.value else {
                 deletions += 1
                 if deletions.isMultiple(of: ReadLimit.passedAtOnce) { try limit?.countPassed() }
+                if let end = gaps?.pass(best, forward: !descending) { try skip(to: end[...]) }
                 continue
             }
             tipKey = best

@@ -77,6 +77,7 @@ struct ChangeLogRead: Sendable {
             GroupReply(
                 BackfillBody(asked.scope, since: asked.since, resume: resume, positions: positions), documents: records)
         }
+        var order: (version: Version, stored: ArraySlice<UInt8>?)?
         let first = asked.resume?.dropFirst(8) ?? []
         let firstVersion = asked.resume.flatMap { SystemKey.number($0.prefix(8)) }.map { Version($0) }
         for (collection, through) in collections {
@@ -101,7 +102,11 @@ struct ChangeLogRead: Sendable {
                     let (old, new) = (former.map(Document.init(trusted:)), value.map(Document.init(trusted:)))
                     let description = if let old, let new { UpdateDescription.of(old, new) } else { Document?.none }
                     let record = ChangeRecord(from: old, to: new, description: description, in: collection.descriptor)
-                    let id = key.dropFirst(KeySpace.recordIDOffset)
+                    if order?.version != version {
+                        order = (version, try engine.get(SystemKey.writeOrder.bytes[...], at: version))
+                    }
+                    let place = WriteOrder.place(of: key, at: version, in: order?.stored)
+                    let id = place[...] + key.dropFirst(KeySpace.recordIDOffset)
                     positions.append(ChangePosition(version, group: group, collection: collection.id, id: id))
                     records.append(record.document)
                     bytes += record.document.byteCount

@@ -12,6 +12,7 @@ struct ChangeQueue {
     fileprivate(set) var lastAdded: Version
     /// Which collections are recorded, as far as anybody has asked since that could change.
     var isRecorded: [CollectionID: Bool] = [:]
+    var order = WriteOrder()
 
     init(applied: Version) { lastAdded = applied }
 
@@ -22,6 +23,7 @@ struct ChangeQueue {
 
     @inline(__always)
     mutating func write(into proposals: inout ProposalQueue, of group: GroupID, at version: Version) {
+        if let order = order.take(at: version) { proposals.put(SystemKey.writeOrder.bytes, order[...]) }
         guard !records.isEmpty || proposals.batchTouchesCatalog else { return }
         for (ordinal, record) in zip(UInt32(0)..., records) {
             proposals.put(ChangeLog.key(ChangePosition(version, group: group, ordinal: ordinal)), record)

@@ -140,6 +140,7 @@ extension GroupDatabase {
         guard let held, held.isOpen, held.snapshot == snapshot else { throw lost(mark.id) }
         course.workspace = held.workspace
         held.collections.insert(collection.id)
+        held.isSnapshotWhole = !staged.pending.contains { $0.value.mayChange(collection.id, at: snapshot) }
         if mark.isSerializable { held.reads.add(request.namedRecords(in: collection), of: collection.id) }
         return held
     }
@@ -160,7 +161,7 @@ extension GroupDatabase {
         let version = mark.snapshot ?? course.version ?? max(request.time, evaluator.snapshotAtOnce(context))
         course.version = version
         // A quiet group still has older versions. That a read works should not depend on that.
-        if let named = mark.snapshot,
+        if let named = mark.snapshot, !snapshotLeases.contains(named),
             VersionClock.milliseconds(of: named) + options.historyMilliseconds < context.nowMilliseconds
         {
             throw QueryError(

@@ -20,6 +20,11 @@ final class OpenTransaction {
 
     private var youngest = TipTable()
     private var frozen: [TipTable] = []
+    /// Each search for the first match would pass all that the statements before it have deleted.
+    private let gaps = KnownGaps()
+    /// Whether no staged transaction can still add to the snapshot of the collection that the statement at hand is
+    /// about. Otherwise what looks like a gap may be none.
+    var isSnapshotWhole = false
     /// Counts what it has written.
     private(set) var position: TipPosition = 0
     private(set) var byteCount = 0
@@ -47,7 +52,7 @@ final class OpenTransaction {
     var isOpen: Bool { record == nil }
     var lockCount: Int { locks.count + bulkLockCount }
     var isInherited: Bool { workspace == 0 }
-    var layers: Layers { Layers(youngest: youngest, frozen: frozen) }
+    var layers: Layers { Layers(youngest: youngest, frozen: frozen, gaps: isSnapshotWhole ? gaps.state : nil) }
 
     /// Whether it has written no more than so much. That somebody watches must not make it too large, so records have
     /// a bound of their own: an update's may have the document twice, and the difference.
@@ -59,6 +64,7 @@ final class OpenTransaction {
         position += 1
         byteCount += key.count + (value?.count ?? 0)
         if KeySpace.isRecord(key) { recent.note(key, at: position) }
+        gaps.noteWrite(of: key, isPut: value != nil)
         youngest.set(key, value)
     }
 
@@ -66,6 +72,7 @@ final class OpenTransaction {
     func add(_ bulk: BulkEntries) {
         position += TipPosition(bulk.count)
         byteCount += bulk.byteCount
+        gaps.noteWriteAnywhere()
         youngest.sortIn()
         if !youngest.isEmpty { frozen.insert(exchange(&youngest, with: TipTable()), at: 0) }
         frozen.insert(bulk.table, at: 0)

@@ -163,6 +163,13 @@ final class StagedTransactions {
         return unsettled.pending.removeValue(forKey: id) != nil
     }
 
+    /// The collections written by the pending transactions in which any of these groups takes part.
+    func collections(sharedWith groups: [GroupID]) -> [CollectionID] {
+        guard !groups.isEmpty else { return [] }
+        let groups = Set(groups)
+        return Set(pending.values.filter { !groups.isDisjoint(with: $0.participants) }.flatMap(\.totals.keys)).sorted()
+    }
+
     /// No transaction that is pending here, or will be, commits at or below it.
     func horizon(_ applied: Version) -> Version {
         pending.values.compactMap(\.prepared).min().map { Version($0.rawValue - 1) } ?? applied

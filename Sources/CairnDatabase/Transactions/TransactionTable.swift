@@ -26,6 +26,8 @@ final class TransactionTable {
     /// minute, or go on without the writes of an aborted one.
     private var closed: [SessionStamp: Int64] = [:]
     private var closedBefore: [SessionStamp: Int64] = [:]
+    /// By session, the number of the last that was opened, for as long as that is here.
+    private var opened: [SessionStamp: Int64] = [:]
     private static let closedMax = 50_000
     private var lastWorkspace: UInt64
 
@@ -55,10 +57,19 @@ final class TransactionTable {
     func open(_ id: SessionStamp, at snapshot: Version, now: UInt64) throws -> OpenTransaction? {
         guard id.transactionNumber > closed[id.session] ?? closedBefore[id.session] ?? -1 else { return nil }
         try engine.retain(snapshot)
+        abortOlder(than: id)
+        opened[id.session] = max(id.transactionNumber, opened[id.session] ?? .min)
         lastWorkspace = max(lastWorkspace &+ 1, 1)
         let transaction = OpenTransaction(id, workspace: lastWorkspace, snapshot: snapshot, now: now)
         all[id] = transaction
         return transaction
+    }
+
+    /// A session that has gone on to a later number, at whichever router, must not wait for its own locks.
+    func abortOlder(than id: SessionStamp) {
+        guard !opened.isEmpty, let number = opened[id.session], number < id.transactionNumber else { return }
+        let older = SessionStamp(sessionHigh: id.sessionHigh, sessionLow: id.sessionLow, transactionNumber: number)
+        if all[older]?.isOpen == true { close(older) }
     }
 
     /// Ends a transaction here for good, whether there is anything of it or not.
@@ -71,6 +82,7 @@ final class TransactionTable {
     /// Lets go of all that it holds. It may be opened anew.
     func remove(_ transaction: OpenTransaction) {
         all[transaction.id] = nil
+        if opened[transaction.id.session] == transaction.id.transactionNumber { opened[transaction.id.session] = nil }
         locks.release(transaction)
         transaction.layers.tables.forEach(largeTables.keep)
         guards.removeAll { $0 === transaction }

@@ -18,7 +18,8 @@ extension Evaluator {
                 .conflictingOperationInProgress, "a statement about many documents of \(new.namespace) is under way")
         }
         let old = catalog[new.id]
-        if let old, old.epoch >= new.epoch { return InstallBody.reply(epoch: old.epoch) }
+        if let old, old.epoch > new.epoch { return InstallBody.reply(newer: old.descriptor) }
+        if let old, old.epoch == new.epoch { return InstallBody.reply(epoch: old.epoch) }
 
         // What cannot be parsed must not get into the log: every replica would stumble over it.
         let state = try CollectionState(

@@ -32,7 +32,7 @@ extension Evaluator {
         let shipped = isLong ? try requireShipped([new, change, image], record: key, of: statement) : nil
         if let entries { try write(entries, in: collection) }
         if let new { put(key, new.bytes) } else { delete(key) }
-        if let change { add(record: change) }
+        if let change { add(record: change) } else if changes.order.matters { changes.order.note(key) }
         if let shipped { try leaveGaps(for: shipped) }
     }
 

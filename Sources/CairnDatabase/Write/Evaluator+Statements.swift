@@ -246,6 +246,8 @@ extension Evaluator {
         _ body: (inout StatementRun) throws -> Void
     ) throws {
         beginStatement(index)
+        changes.order.matters = run.isOrdered && run.count > 1 && transaction == nil && catalog.level >= .safeguards
+        defer { changes.order.matters = false }
         do {
             try body(&run)
         } catch is NoRoomYet {

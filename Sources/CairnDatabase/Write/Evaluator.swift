@@ -411,7 +411,8 @@ final class Evaluator {
         case .trimEvents: reply = try trimEvents(request, context)
         case .backfill: throw QueryError(.illegalOperation, "the database takes the halves of a step one by one")
         case .find, .getMore, .killCursors, .count, .distinct, .aggregate, .explain, .statistics, .validate,
-            .members, .changes, .interrupt, .closeVersion, .stagedHorizon, .keepTransactions, .events, .pastEvents:
+            .members, .changes, .interrupt, .closeVersion, .stagedHorizon, .keepTransactions, .events, .pastEvents,
+            .keepSnapshots:
             preconditionFailure("\(request.operation) is no write")
         }
         guard let reply else { return rest() }

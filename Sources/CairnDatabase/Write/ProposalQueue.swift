@@ -71,6 +71,9 @@ struct ProposalQueue {
     /// The position of the open batch.
     private(set) var openPosition: TipPosition = 1
     private(set) var appliedPosition: TipPosition = 0
+    /// The versions of the last applied proposals, each at its position modulo their count. Answers are given soon
+    /// after their entries are applied, but not always before the next ones are.
+    private var appliedVersions = [Version](repeating: .zero, count: 256)
     /// Closed and not applied, oldest first.
     private var inFlight: [InFlight] = []
     private var inFlightBytes = 0
@@ -168,7 +171,16 @@ struct ProposalQueue {
         inFlight.removeFirst()
         inFlightBytes -= first.byteCount
         appliedPosition = first.position
+        appliedVersions[Int(appliedPosition) % appliedVersions.count] = version
         return true
+    }
+
+    /// Nil unless that proposal was applied lately.
+    func appliedVersion(at position: TipPosition) -> Version? {
+        guard position > 0, position <= appliedPosition, appliedPosition - position < appliedVersions.count else {
+            return nil
+        }
+        return appliedVersions[Int(position) % appliedVersions.count]
     }
 
     /// Traps unless the invariant holds, with all versions above what is applied and none above the clock.

@@ -90,7 +90,7 @@ struct StatementSearch {
 
     /// A field of the document itself that has to have one value, which says much about whether a document matches.
     private static func distinguishing(_ filter: Filter) -> (path: String, value: Value)? {
-        for path in filter.constrainedPaths where !path.contains(".") {
+        for path in filter.constrainedPaths where !path.utf8.contains(UInt8(ascii: ".")) {
             switch filter.equality(on: path) {
             case nil, .null, .undefined, .array, .regex, .document: continue
             case let value?: return (path, value)

@@ -17,6 +17,15 @@ package struct InstallBody: OperationBody {
 
     /// - Parameter epoch: of the descriptor that the group has now.
     package static func reply(epoch: UInt64) -> GroupReply { GroupReply(body: ["epoch": Value(bitsOf: epoch)]) }
+
+    /// The reply of a group that has a newer descriptor than it was given.
+    package static func reply(newer: CollectionDescriptor) -> GroupReply {
+        GroupReply(body: ["epoch": Value(bitsOf: newer.epoch), "newer": .document(newer.document)])
+    }
+
+    package static func newer(in reply: GroupReply) -> CollectionDescriptor? {
+        reply.body["newer"]?.asDocument.flatMap { try? CollectionDescriptor($0) }
+    }
 }
 
 extension GroupRequest {

@@ -199,6 +199,8 @@ package struct ExecutedReply: OperationBody {
         }
     }
 
+    /// The document that a `findAndModify` has answered with.
+    package var image: Document? { document["value"]?.asDocument }
     /// The number of another attempt, whose claim stands.
     package var higherClaim: UInt64? { unsigned("claimed") }
     /// The leader's term. Nodes of the first release name none.

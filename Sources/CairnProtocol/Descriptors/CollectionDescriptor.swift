@@ -19,7 +19,7 @@ public struct Chunk: Hashable, Sendable {
 /// The meta group owns descriptors and raises the epoch with every change; a data group keeps the copy that it was
 /// given last in its own log. As a document: `{_id: id, uuid, db, name, epoch: int64, options, indexes: […],
 /// nextIndexID, shardKey, placement, chunks: [{from, to, group}], clustered?, sealed?, retriesUntil?: date,
-/// readableSince?: int64, copy?}`.
+/// readableSince?: int64, createdAt?: int64, copy?}`.
 ///
 /// - Invariant: chunks are sorted, disjoint, and cover every slot.
 /// - Invariant: no two indexes share an id, and every id is below ``nextIndexID``.
@@ -60,6 +60,8 @@ public struct CollectionDescriptor: Hashable, Sendable {
     public var retriesUntil: Int64?
     /// In a collection that got its name from another: before this version, it did not hold what that name stood for.
     public var readableSince = Version.zero
+    /// Before this version of the meta group another collection may have had the name.
+    public var createdAt = Version.zero
     /// Whether it is being filled to take the place of a collection that stays the same to clients. Change streams hear
     /// nothing of it.
     public var isCopy = false
@@ -112,12 +114,13 @@ public struct CollectionDescriptor: Hashable, Sendable {
     }
 
     /// Whether it has all that it needs if its documents are in several groups.
-    public var canBeSpread: Bool { cappedLimits == nil && !indexes.contains(where: \.needsOneGroup) }
+    public var canBeSpread: Bool {
+        cappedLimits == nil && options["collation"] == nil && !indexes.contains(where: \.needsOneGroup)
+    }
 
     /// Whether it is whole in one group, and only for as long as it is small.
     package var isOutgrowable: Bool {
-        placement == .spread && options["collation"] == nil && canBeSpread && groups.count == 1
-            && groups != [Chunk.nobody]
+        placement == .spread && canBeSpread && groups.count == 1 && groups != [Chunk.nobody]
     }
 
     /// What the index on `_id` is called: `_id_`, unless `create` was given a `clusteredIndex` with another name.
@@ -155,6 +158,7 @@ public struct CollectionDescriptor: Hashable, Sendable {
         if isClustered { builder.append("clustered", .bool(true)) }
         if isSealed { builder.append("sealed", .bool(true)) }
         if let retriesUntil { builder.append("retriesUntil", .date(milliseconds: retriesUntil)) }
+        if createdAt != .zero { builder.append("createdAt", Value(bitsOf: createdAt.rawValue)) }
         if readableSince != .zero { builder.append("readableSince", Value(bitsOf: readableSince.rawValue)) }
         if isCopy { builder.append("copy", .bool(true)) }
         return builder.finish()
@@ -187,6 +191,7 @@ public struct CollectionDescriptor: Hashable, Sendable {
         isSealed = document["sealed"]?.asBool ?? false
         isCopy = document["copy"]?.asBool ?? false
         if case .date(let milliseconds)? = document["retriesUntil"] { retriesUntil = milliseconds }
+        createdAt = Version(UInt64(bitPattern: document["createdAt"]?.int64Exactly ?? 0))
         readableSince = Version(UInt64(bitPattern: document["readableSince"]?.int64Exactly ?? 0))
         for value in indexes {
             guard case .document(let index) = value else { throw missing("indexes") }

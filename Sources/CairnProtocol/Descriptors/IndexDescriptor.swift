@@ -43,8 +43,8 @@ public struct IndexDescriptor: Hashable, Sendable {
     public var wildcardProjection: Document? { options["wildcardProjection"]?.asDocument }
 
     /// Whether only one group can keep it: documents with equal values are in one group only where `_id` is among the
-    /// fields.
-    public var needsOneGroup: Bool { isUnique && !key.contains("_id") }
+    /// fields, and is compared by its bytes.
+    public var needsOneGroup: Bool { isUnique && (!key.contains("_id") || collation != nil) }
 
     public var document: Document {
         var builder = DocumentBuilder()

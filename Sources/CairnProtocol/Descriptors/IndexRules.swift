@@ -1,9 +1,9 @@
 import CairnBSON
 import CairnQuery
 
-// The entries of some indexes depend on rules that change between builds: ICU's, or what a sparse index leaves out.
-// Such an index records its rules, and one of other rules gets a successor that takes its place; see <doc:Indexes>.
-// Both facts are among the options, which builds of any age hand on unchanged.
+// The entries of some indexes depend on rules that change between builds: ICU's, what a sparse index leaves out, or
+// where a path is split. Such an index records its rules, and one of other rules gets a successor that takes its place;
+// see <doc:Indexes>. Both facts are among the options, which builds of any age hand on unchanged.
 extension IndexDescriptor {
     /// The rules that made the entries; nil for those from before they were recorded, and where none matter.
     public var rules: String? { options["$rules"]?.stringValue }
@@ -13,8 +13,15 @@ extension IndexDescriptor {
 
     /// The rules that it gets from nodes whose collations are of that version.
     public func wantedRules(collations version: String = Collation.rulesVersion) -> String? {
+        if hasDotInsideCharacter { return collation == nil ? "paths-2" : "\(version) paths-2" }
         if collation != nil { return version }
         return isSparse && key.contains(where: { $0.name.utf8.contains(UInt8(ascii: ".")) }) ? "sparse-2" : nil
+    }
+
+    /// Whether a path has a dot that makes one character with its neighbour, such as a combining mark. Entries without
+    /// the rule `paths-2` were made as if that dot were part of a name.
+    public var hasDotInsideCharacter: Bool {
+        key.contains { $0.name.utf8.count { $0 == UInt8(ascii: ".") } != $0.name.string.count { $0 == "." } }
     }
 
     /// The same index, to be made by those nodes.

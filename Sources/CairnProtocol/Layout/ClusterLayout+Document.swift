@@ -3,7 +3,7 @@ public import CairnBSON
 extension ClusterLayout {
     /// The layout as the meta group stores it and as nodes and routing clients ask for it: `{_id: "layout", version,
     /// replicas, nextNode, nodes: [{id, client, peer, http, state, awaited}], groups: [{id, voters, preferredLeader,
-    /// founders}], replicasSet}`.
+    /// founders}], replicasSet, required, lowered}`.
     public var document: Document {
         func list(_ nodes: [NodeID]) -> Value { .array(BSONArray(nodes.map { .int64(Int64($0.rawValue)) })) }
         let nodes = nodes.map { node -> Value in
@@ -23,6 +23,7 @@ extension ClusterLayout {
             "_id": "layout", "version": .int64(Int64(version)), "replicas": .int64(Int64(replicas)),
             "nextNode": .int64(Int64(nextNode)), "nodes": .array(BSONArray(nodes)),
             "groups": .array(BSONArray(groups)), "replicasSet": .bool(isReplicaCountSet),
+            "required": requirements.required.value, "lowered": requirements.lowered.value,
         ]
     }
 
@@ -61,6 +62,8 @@ extension ClusterLayout {
         else { return nil }
         self.init(nodes: readNodes, groups: readGroups, version: version, replicas: replicas, nextNode: nextNode)
         isReplicaCountSet = document["replicasSet"]?.asBool ?? false
+        requirements = Requirements(
+            required: Set(named: document["required"]), lowered: Set(named: document["lowered"]))
     }
 
     private static func number(_ value: Value?) -> UInt64? { value?.int64Exactly.flatMap { UInt64(exactly: $0) } }

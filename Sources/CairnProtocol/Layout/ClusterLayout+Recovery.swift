@@ -1,17 +1,23 @@
 extension ClusterLayout {
-    /// The layout that a survivor goes on with alone: it is the only node, and the only voter of every group.
+    /// How often the cluster was recovered.
+    package var recoveries: Int64 { Int64(version >> 32) }
+
+    /// The layout that the survivors of a loss go on with: they are the only nodes, and all of them hold replicas.
     ///
     /// The number of recoveries is the upper half of ``version``, so that the result is newer than whatever the lost
     /// nodes may have agreed on meanwhile.
     ///
-    /// - Returns: nil when the layout does not know the node.
-    public func recovered(on survivor: NodeID) -> ClusterLayout? {
-        guard var node = node(survivor) else { return nil }
-        node.state = .active
-        let groups = groups.map {
-            GroupDescription(id: $0.id, voters: [survivor], preferredLeader: survivor, founders: $0.founders)
+    /// - Returns: nil when there is no survivor, or the layout does not know one of them.
+    public func recovered(on survivors: Set<NodeID>) -> ClusterLayout? {
+        var next = self
+        next.nodes.removeAll { !survivors.contains($0.id) }
+        guard !survivors.isEmpty, next.nodes.count == survivors.count else { return nil }
+        for position in next.nodes.indices {
+            next.nodes[position].state = .active
+            next.nodes[position].isAwaited = false
         }
-        return ClusterLayout(
-            nodes: [node], groups: groups, version: ((version >> 32) + 1) << 32, replicas: replicas, nextNode: nextNode)
+        next.place()
+        next.version = UInt64(recoveries + 1) << 32
+        return next
     }
 }

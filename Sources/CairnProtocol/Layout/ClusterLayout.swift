@@ -70,6 +70,7 @@ public struct ClusterLayout: Hashable, Sendable {
     /// The number of the next node that joins. Numbers are never given twice: a replica that lost its disk must not be
     /// taken for the one that promised something.
     public internal(set) var nextNode: UInt64
+    public internal(set) var requirements = Requirements()
 
     /// The groups that hold collections' documents, in ascending order.
     public var dataGroups: [GroupID] { groups.lazy.map(\.id).filter { $0 != .meta } }
@@ -107,6 +108,21 @@ public struct ClusterLayout: Hashable, Sendable {
     /// Whether it began as one node and nobody has said how many replicas it is to have: then it takes three.
     public var awaitsThirdNode: Bool {
         replicas == 1 && !isReplicaCountSet && Set(groups.flatMap(\.founders)).count == 1
+    }
+
+    /// Whether it has never had a second node.
+    public var isStandalone: Bool { nextNode == 2 }
+
+    /// This version of the layout, with the addresses of those nodes.
+    public func relocated(to places: [NodeDescription]) -> ClusterLayout {
+        var result = self
+        for place in places {
+            guard let position = nodes.firstIndex(where: { $0.id == place.id }) else { continue }
+            result.nodes[position].clientAddress = place.clientAddress
+            result.nodes[position].peerAddress = place.peerAddress
+            result.nodes[position].httpAddress = place.httpAddress
+        }
+        return result
     }
 
     /// Whether a node of that number was in the cluster and is no longer.

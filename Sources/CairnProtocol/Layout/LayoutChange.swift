@@ -23,6 +23,12 @@ public enum LayoutChange: Hashable, Sendable {
     case replace(NodeID, with: NodeID)
     /// Has the node lead the group from now on, as long as the layout stays as it is and the node is fit for it.
     case lead(GroupID, NodeID)
+    /// Gives a node other addresses.
+    case move(NodeID, clientAddress: String, peerAddress: String, httpAddress: String)
+    /// All nodes have these protections, and some node lacks each of the others.
+    case observe(Set<Protection>)
+    /// Lets nodes start without these protections, in the place of those that were lowered before.
+    case lower(Set<Protection>)
 }
 
 extension ClusterLayout {
@@ -34,9 +40,7 @@ extension ClusterLayout {
         switch change {
         case .add(let client, let peer, let http, let isAwaited):
             guard !nodes.contains(where: { $0.peerAddress == peer }) else { return self }
-            for address in [client, peer, http] where nodes.contains(where: { $0.uses(address) }) {
-                throw QueryError(.illegalOperation, "the address \(address) belongs to another node of the cluster")
-            }
+            try checkFree([client, peer, http], for: nil)
             next.nodes.append(
                 NodeDescription(
                     id: NodeID(rawValue: nextNode), clientAddress: client, peerAddress: peer, httpAddress: http,
@@ -88,10 +92,22 @@ extension ClusterLayout {
             try next.set(.draining, of: old, only: nil)
         case .lead(let group, let node):
             try next.setLeader(node, of: group)
-            guard next != self else { return self }
-            // Placing would even the leaders out again.
-            next.version += 1
-            return next
+            return followed(by: next)
+        case .move(let id, let client, let peer, let http):
+            _ = try known(id)
+            guard !isStandalone else {
+                throw QueryError(.illegalOperation, "the node is alone: start it with the new addresses")
+            }
+            try checkFree([client, peer, http], for: id)
+            return followed(
+                by: relocated(to: [NodeDescription(id: id, clientAddress: client, peerAddress: peer, httpAddress: http)]
+                ))
+        case .observe(let common):
+            next.requirements.observe(common)
+            return followed(by: next)
+        case .lower(let protections):
+            next.requirements.lower(protections)
+            return followed(by: next)
         }
         guard next != self else { return self }
         // After a recovery there are fewer than it takes, and nodes may join one by one.
@@ -106,6 +122,19 @@ extension ClusterLayout {
         next.place()
         next.version += 1
         return next
+    }
+
+    /// The next version, for a change that moves no replica. Placing would even the leaders out again.
+    private func followed(by changed: ClusterLayout) -> ClusterLayout {
+        var next = changed
+        if next != self { next.version += 1 }
+        return next
+    }
+
+    private func checkFree(_ addresses: [String], for id: NodeID?) throws(QueryError) {
+        for address in addresses where nodes.contains(where: { $0.id != id && $0.uses(address) }) {
+            throw QueryError(.illegalOperation, "the address \(address) belongs to another node of the cluster")
+        }
     }
 
     private mutating func renew(_ old: NodeID) throws(QueryError) {

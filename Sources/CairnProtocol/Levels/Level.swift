@@ -19,9 +19,11 @@ public struct Level: RawRepresentable, Hashable, Comparable, Sendable, CustomStr
     public static let shipments = Level(rawValue: 5)
     /// Sessions remember long insertions in parts, where the routers of older releases would not look.
     public static let insertionParts = Level(rawValue: 6)
+    /// The layout holds what the cluster requires of its nodes, and nodes tell each other their clocks and leases.
+    public static let safeguards = Level(rawValue: 7)
 
     /// The levels that this build can work at.
-    public static let known = first...insertionParts
+    public static let known = first...safeguards
 
     public static func < (left: Level, right: Level) -> Bool { left.rawValue < right.rawValue }
 

@@ -74,7 +74,8 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
     case outcome = 28
     /// Carries out what was decided about a staged transaction. `FinishBody`.
     case finish = 29
-    /// → `PromiseReply`: no transaction that is staged here, or will be, commits at or below that version.
+    /// `HorizonBody` → `PromiseReply`: no transaction that is staged here, or will be, commits at or below that
+    /// version. The reply is an `AppliedState` too.
     case stagedHorizon = 30
     /// Forgets transactions that all their groups have finished. `ForgetBody`.
     case forgetFinished = 31
@@ -93,7 +94,11 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
     case fileEvents = 38
     /// `TrimBody`.
     case trimEvents = 39
+    /// Keeps snapshots readable beyond the history. `SnapshotsBody`. The replica answers, leader or not.
+    case keepSnapshots = 43
     /// `InterruptBody`. The read ends with error 11601. The replica answers, leader or not.
+    ///
+    /// With `{sessions: {ids?, users?}}` the node answers, and ends what its clients have in those sessions.
     case interrupt = 32
 
     /// Whether the operation may write, so that only a leader carries it out.
@@ -105,7 +110,8 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
             .fileEvents, .trimEvents:
             true
         case .find, .getMore, .killCursors, .count, .distinct, .aggregate, .explain, .statistics, .validate,
-            .members, .changes, .interrupt, .closeVersion, .stagedHorizon, .keepTransactions, .events, .pastEvents:
+            .members, .changes, .interrupt, .closeVersion, .stagedHorizon, .keepTransactions, .events, .pastEvents,
+            .keepSnapshots:
             false
         }
     }
@@ -124,7 +130,7 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
         switch self {
         case .getMore, .killCursors, .promiseReadVersion, .checkExecuted, .expireSessions, .members, .interrupt,
             .closeVersion, .commit, .outcome, .finish, .stagedHorizon, .forgetFinished, .keepTransactions, .record,
-            .events, .backfill, .pastEvents, .fileEvents, .trimEvents:
+            .events, .backfill, .pastEvents, .fileEvents, .trimEvents, .keepSnapshots:
             true
         default: false
         }

@@ -7,7 +7,8 @@ public struct GroupReply: Sendable {
     public var body: Document
     /// The documents of a batch.
     public var documents: [Document]
-    /// At or above the version of all that the request wrote or read. Zero unless the request had a time.
+    /// The version of the last entry in which the request wrote. If it wrote nothing, the applied version, which is at
+    /// or above all that it read. Zero unless the request had a time.
     public var time = Version.zero
     /// For a statement of a transaction: its snapshot, and what the group holds of it.
     public var transaction: TransactionMark?

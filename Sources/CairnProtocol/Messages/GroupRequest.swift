@@ -102,7 +102,9 @@ public struct GroupRequest: Sendable {
     }
 
     /// Whether it is about what this one replica did, leader or not.
-    public var asksReplica: Bool { operation == .statistics && StatisticsBody(body).isOfReplica }
+    public var asksReplica: Bool {
+        operation == .keepSnapshots || operation == .statistics && StatisticsBody(body).isOfReplica
+    }
 
     private static let format: UInt8 = 1
     private static let hasSession: UInt8 = 1

@@ -13,6 +13,8 @@ package struct ChangePosition: Hashable, Comparable, Sendable {
     private let rest: [UInt8]
 
     private static let endMark: [UInt8] = [255]
+    /// So much of an `_id` orders the changes that are found in the history.
+    package static let orderedIDBytes = 14
 
     private init(_ version: Version, _ rest: [UInt8]) { (self.version, self.rest) = (version, rest) }
 
@@ -42,7 +44,9 @@ package struct ChangePosition: Hashable, Comparable, Sendable {
         var rest: [UInt8] = [2]
         rest.appendBigEndian(group.rawValue)
         rest.appendBigEndian(collection.rawValue)
-        rest += id.prefix(14) + repeatElement(0, count: max(0, 14 - id.count)) + Digest.of(id).prefix(10)
+        rest += id.prefix(Self.orderedIDBytes)
+        rest += repeatElement(0, count: max(0, Self.orderedIDBytes - id.count))
+        rest += Digest.of(id).prefix(10)
         self.init(version, rest)
     }
 

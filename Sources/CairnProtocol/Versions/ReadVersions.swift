@@ -1,4 +1,4 @@
-/// The three ways in which a read of several groups comes by one moment. Each sees all that was acknowledged before it.
+/// The ways in which a read of several groups comes by one moment. Each sees all that was acknowledged before it.
 package enum ReadVersions {
     /// Without asking first: each group answers from its newest state and says until which version that will have been
     /// its state. The answers belong to one moment when the newest of what they saw lies within all of these.
@@ -14,16 +14,18 @@ package enum ReadVersions {
     /// After each group has promised a version: the highest, for all. A group that is asked to read at it promises in
     /// turn never to commit at or below it.
     ///
-    /// A group refuses a version that is far ahead of its clock, because it would have to follow. So while a node's
-    /// clock is wrong, each group is read at its own promise, and the moments may differ by as long as those took.
-    package static func agreed(from promised: [Version], wallMilliseconds: Int64) -> [Version] {
-        guard let highest = promised.max(), let lowest = promised.min() else { return promised }
-        let latest = VersionClock.milliseconds(of: highest)
-        let bound = VersionClock().driftMillisecondsMax / 2
-        let areClose =
-            latest - VersionClock.milliseconds(of: lowest) <= bound
-            && latest <= UInt64(max(0, wallMilliseconds)) + bound
-        return areClose ? promised.map { _ in highest } : promised
+    /// - Returns: nil when the promises are so far apart that some group would refuse to follow the highest.
+    package static func agreed(from promised: [Version]) -> Version? {
+        guard let highest = promised.max(), let lowest = promised.min() else { return nil }
+        let spread = VersionClock.milliseconds(of: highest) - VersionClock.milliseconds(of: lowest)
+        return spread <= VersionClock().driftMillisecondsMax / 2 ? highest : nil
+    }
+
+    /// For groups that cannot agree: each at its own version, if all have said the same twice. Between the two rounds
+    /// there was a moment at which they all were in these states.
+    package static func unchanged(from first: [AppliedState], to second: [AppliedState]) -> [Version]? {
+        let versions = first.map(\.version)
+        return versions == second.map(\.version) && !second.contains(where: \.hasStaged) ? versions : nil
     }
 
     /// For a joint read, which has the leaders close it: the end of this millisecond. What leaders give out in it is

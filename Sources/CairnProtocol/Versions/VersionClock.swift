@@ -30,11 +30,12 @@ public struct VersionClock: Hashable, Sendable {
 
     /// As ``advance(to:)`` for a version that comes from elsewhere.
     ///
-    /// - Returns: false, and nothing is changed, when the version is further ahead of the wall clock than
-    ///   ``driftMillisecondsMax``: adopting it would let a broken clock push the group's versions away.
+    /// - Returns: false, and nothing is changed, when the version is further ahead of both the wall clock and ``last``
+    ///   than ``driftMillisecondsMax``: adopting it would let a broken clock push the group's versions away.
     public mutating func observe(_ version: Version, nowMilliseconds: UInt64) -> Bool {
         if version > last {
-            guard Self.milliseconds(of: version) <= nowMilliseconds + driftMillisecondsMax else { return false }
+            let own = max(nowMilliseconds, Self.milliseconds(of: last))
+            guard Self.milliseconds(of: version) <= own + driftMillisecondsMax else { return false }
             last = version
         }
         return true
