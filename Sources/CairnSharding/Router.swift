@@ -35,14 +35,16 @@ public final class Router {
     var cursors = CursorTable()
     /// The last transaction of each session.
     var transactions: [SessionStamp: RouterTransaction] = [:]
+    package var openSessions = OpenSessions()
     package internal(set) var transactionCounts = TransactionCounts()
+    let barrier: ReadBarrier
+    var snapshots = OpenSnapshots()
     let hub: ChangeHub
     var readMemory = ReadMemory()
     /// How far the index builds have come that commands of this router wait for.
     public internal(set) var indexBuilds = IndexBuildTable()
     var upkeep = CatalogUpkeep()
-    /// Collections that were being copied when this router looked; see ``isAbandoned(_:)``.
-    var standing: [CollectionID: StandingCopy] = [:]
+    var leases = CatalogLeaseWatch()
     private var objectIDs: ObjectIDGenerator
 
     /// - Parameter random: seeds ids of objects, cursors and sessions, which must differ between routers; unpredictable
@@ -59,6 +61,7 @@ public final class Router {
         self.workers = workers
         objectIDs = ObjectIDGenerator(seed: random())
         caller = GroupCaller(layout: layout, gateway: gateway, clock: clock, options: options, random: random)
+        barrier = ReadBarrier(caller, clock, layout: layout)
         hub = ChangeHub(caller, clock, options, groups: layout.dataGroups)
     }
 
@@ -67,6 +70,7 @@ public final class Router {
         guard layout.version > self.layout.version else { return }
         self.layout = layout
         caller.adopt(layout)
+        barrier.adopt(layout)
     }
 
     /// Changes after how long a cursor that nobody asks for is closed.
@@ -108,6 +112,25 @@ public final class Router {
         }
     }
 
+    /// Puts requests that are for nodes, and not for groups, to all nodes but the router's own.
+    ///
+    /// - Parameter purpose: what they are to do, for messages.
+    /// - Throws: code 6 when one has not answered; the others have had all requests then.
+    package func askOtherNodes(_ requests: [GroupRequest], to purpose: String) async throws(QueryError) {
+        var nodes = layout.nodes.filter { $0.id != caller.ownNode && $0.state != .lost && !$0.isAwaited }.map(\.id)
+        guard !nodes.isEmpty else { return }
+        try await require(.safeguards, for: "requests to \(purpose) on other nodes")
+        var silent: [NodeID] = []
+        for request in requests {
+            let results = await caller.ask(nodes.map { Question(.meta, request, at: $0) }, ownStep)
+            silent += zip(nodes, results).filter { (try? $1.get()) == nil }.map(\.0)
+            nodes.removeAll(where: silent.contains)
+        }
+        guard !silent.isEmpty else { return }
+        let names = silent.map { "node \($0.rawValue)" }.joined(separator: ", ")
+        throw QueryError(.hostUnreachable, "no answer from \(names) when asked to \(purpose); all others have done it")
+    }
+
     /// Ends the cursors and transactions that were begun with an account that does not hold any more.
     package func endWork(where isVoid: (Account) -> Bool) {
         abortTransactions(where: isVoid)
@@ -129,7 +152,12 @@ public final class Router {
 
     /// Carries out a command and returns the whole reply: `ok: 1`, or `ok: 0` with MongoDB's code and a sentence.
     public func run(_ command: ClientCommand) async -> Document {
-        if command.session != nil, command.body["autocommit"] != nil { return await runIsolated(command) }
+        var command = command
+        if command.session != nil {
+            if let owner = command.sessionOwner.take() { command.session = stamp(of: command, by: owner) }
+            if command.body["autocommit"] != nil { return await runIsolated(command) }
+            do { try await endTransaction(before: command) } catch { return Router.errorReply(error) }
+        }
         switch await runSingle(command) {
         case .reply(let reply)?: return owned(reply, by: command)
         case .startOver(let again)?: return await carryOut(again, in: nil)
@@ -147,9 +175,11 @@ public final class Router {
             let specification = declaration.specification
             command.context = try context(of: command, specification)
             command.context.transaction = transaction
+            if specification.effect == .writes, transaction == nil { command.context.operationTime = OperationTime() }
             try Router.admit(command, specification)
             do throws(QueryError) {
-                return owned(try await declaration.run(self, command), by: command)
+                let answer = try await declaration.run(self, command)
+                return owned(reply(answer, changedAt: command.context.operationTime?.version), by: command)
             } catch  where error.code == .commandNotSupportedOnView && specification.traits.contains(.readsViews) {
                 // What the router took for a collection has become a view: it knows now.
                 return owned(try await declaration.run(self, command), by: command)
@@ -168,7 +198,7 @@ public final class Router {
         return reply
     }
 
-    private func context(
+    func context(
         of command: ClientCommand, _ specification: CommandSpecification
     ) throws(QueryError) -> CommandContext {
         let deadline = if let given = command.deadline { given } else { try deadline(of: command, specification) }
@@ -191,8 +221,11 @@ public final class Router {
 
     private static func admit(_ command: ClientCommand, _ specification: CommandSpecification) throws(QueryError) {
         try specification.check(database: command.database)
-        if specification.effect == .writes, specification.collection(of: command.body) == Router.systemProfile {
-            throw QueryError(.invalidNamespace, "cannot write to '\(command.database).\(Router.systemProfile)'")
+        guard let collection = specification.collection(of: command.body) else { return }
+        let namespace = Namespace(trusted: command.database, collection)
+        try Router.refuseAbsent(namespace)
+        if specification.effect == .writes, collection == Router.systemProfile || Router.showsUsers(namespace) {
+            throw QueryError(.invalidNamespace, "cannot write to '\(namespace)'")
         }
     }
 
@@ -201,6 +234,7 @@ public final class Router {
     public func tick() {
         expireTransactions()
         keepTransactions()
+        keepSnapshots()
         hub.tick()
         let (now, idle) = (clock.nanoseconds, options.cursorIdleNanoseconds)
         closeAtGroups(cursors.removeForgotten(now: now, queryBytesMax: options.cursorQueryBytesMax))

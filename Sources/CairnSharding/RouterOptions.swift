@@ -40,9 +40,6 @@ public struct RouterOptions: Sendable {
     public var stepsAtOnce = 20_000
     /// Bytes of a filter or a pipeline that are read where the command stands; longer ones are read apart.
     public var argumentBytesAtOnce = 16 << 10
-    /// Whether a scan over several groups reads all of them at one version. While they are written to, that costs a
-    /// round trip before the first batch.
-    public var scansReadOneVersion = true
     /// Whether a short query over several groups is answered by one node that has replicas of all of them.
     public var readsJointly = true
     /// How large a collection gets, in bytes of its group's tables, before it is spread over all groups

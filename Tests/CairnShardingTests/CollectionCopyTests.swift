@@ -332,6 +332,7 @@ struct CollectionCopyTests {
             let reply = try await cluster.replace(cause).0
             #expect(reply["ok"] == 0, "\(step) of \(requests) requests were enough")
             cluster.losesRequest = { _, _ in false }
+            try await cluster.resumeCatalogWork()
             cluster.clock.advance(nanoseconds: 61_000_000_000)
             try await cluster.resumeCatalogWork()
             #expect(try await cluster.listed().map { $0["name"] } == ["users"])

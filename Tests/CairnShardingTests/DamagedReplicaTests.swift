@@ -115,6 +115,27 @@ struct DamagedReplicaTests {
         #expect(try makeReplica(disk).appliedIndex == applied)
     }
 
+    @Test func A43_oneRefusalOfTheDiskAnywhereInAnInstallationLeavesAReplicaThatWorks() throws {
+        let original = try makeDisk()
+        var refusals = 0
+        for operation in 1...80 {
+            let disk = original.copy(seed: UInt64(operation))
+            let replica = try makeReplica(disk)
+            disk.inject(DiskFault(.error(.outOfSpace), nth: operation))
+            do { try replica.install(from: "/snapshot") } catch {
+                #expect((error as? ReplicationError)?.code == .snapshotIO, "operation \(operation): \(error)")
+                refusals += 1
+            }
+            disk.removeFaults()
+            try replica.database.engine.verify()
+            _ = try replica.checkpoint(into: "/next")
+            try replica.install(from: "/next")
+            #expect(replica.database.descriptor(of: descriptor.id) == descriptor)
+            try replica.close()
+        }
+        #expect((1..<80).contains(refusals), "the refusals reach beyond the switch")
+    }
+
     @Test func A43_aDiskThatFillsDuringAnInstallationIsNoDamageAndLeavesOneWholeTablet() throws {
         var failures: Set<Bool> = []
         for write in 1...12 {

@@ -198,7 +198,9 @@ struct FaultTests {
     func C11_anInsertOfOneDocumentIsDoneOnceThoughItsAnswerIsLostAndTheCollectionChanges(isNumbered: Bool) async throws
     {
         let cluster = try TestCluster(groups: 6, routers: 2)
-        _ = try await cluster.insert("a", [["_id": 1]])
+        // The first numbered write of a collection goes the long way.
+        let other = SessionStamp(sessionHigh: 1, sessionLow: 2, transactionNumber: 1)
+        try await cluster.ok(["insert": "a", "documents": [["_id": 1]]], session: other)
         cluster.losesAnswer = { request, _ in
             guard request.operation == .insert else { return false }
             cluster.losesAnswer = { _, _ in false }

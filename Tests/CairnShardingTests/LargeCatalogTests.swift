@@ -141,6 +141,7 @@ struct LargeCatalogTests {
         let reply = try await cluster.run(["shardCollection": "test.a", "key": ["_id": "hashed"]], database: "admin")
         #expect(reply["ok"] == 0)
         cluster.losesRequest = { _, _ in false }
+        try await cluster.resumeCatalogWork()
         cluster.clock.advance(nanoseconds: 61_000_000_000)
         try await cluster.resumeCatalogWork()
         #expect(try await cluster.listed().map { $0["options"]?.asDocument?["validator"] } == [Self.short])

@@ -83,8 +83,8 @@ struct LayoutTests {
 
     @Test func A53_aSurvivorIsAloneAndGetsItsCopiesBackNodeByNode() throws {
         let before = try layout(nodes: 3).applying(adding(4)).applying(.drain(NodeID(1)))
-        #expect(before.recovered(on: NodeID(9)) == nil)
-        let alone = try #require(before.recovered(on: NodeID(3)))
+        #expect(before.recovered(on: [NodeID(9)]) == nil)
+        let alone = try #require(before.recovered(on: [NodeID(3)]))
         #expect(alone.nodes.map(\.id) == [NodeID(3)] && alone.replicas == 3 && alone.nextNode == 5)
         #expect(alone.groups.allSatisfy { $0.voters == [NodeID(3)] && $0.preferredLeader == NodeID(3) })
         #expect(alone.groups.map(\.founders) == before.groups.map(\.founders))
@@ -96,7 +96,7 @@ struct LayoutTests {
         let three = try two.applying(adding(6))
         #expect(three.groups.allSatisfy { $0.voters.map(\.rawValue) == [3, 5, 6] })
         #expect(leads(three).values.max()! - leads(three).values.min()! <= 1)
-        let again = try #require(three.recovered(on: NodeID(5)))
+        let again = try #require(three.recovered(on: [NodeID(5)]))
         #expect(again.version > three.version && again.version >> 32 == 2)
     }
 

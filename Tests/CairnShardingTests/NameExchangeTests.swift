@@ -36,6 +36,7 @@ import Testing
         #expect(try await cluster.run(body, database: database)["ok"] == 0)
         #expect(wasDropped && hasArrived)
         cluster.losesRequest = { _, _ in false }
+        try await cluster.resumeCatalogWork()
         cluster.clock.advance(nanoseconds: 61_000_000_000)
         try await cluster.resumeCatalogWork()
         #expect(try await cluster.ok(["count": "users"], router: 1)["n"] == 60)

@@ -33,7 +33,6 @@ private struct ScriptedReads {
         case ("own", let node?): surroundings.ownNode = NodeID(node)
         case ("replicas", let count?): surroundings.layout = Self.layout(replicas: Int(count))
         case ("set", _) where words[1] == "joint": surroundings.readsJointly = false
-        case ("set", _) where words[1] == "one-version": surroundings.readsOneVersion = false
         default: Issue.record("no such command: \(command)")
         }
         return []
@@ -71,12 +70,12 @@ private struct ScriptedReads {
 
     @Test func groupsWhoseClocksAgreeAreReadAtTheHighestPromise() {
         let promised = [1_000, 1_007, 1_003].map { VersionClock.version(milliseconds: $0) }
-        #expect(ReadVersions.agreed(from: promised, wallMilliseconds: 1_000) == Array(repeating: promised[1], count: 3))
+        #expect(ReadVersions.agreed(from: promised) == promised[1])
     }
 
-    @Test func aClockThatRunsAheadLeavesEachGroupAtItsOwnPromise() {
+    @Test func groupsThatAreFarApartAgreeOnNoVersion() {
         let promised = [1_000, 100_000].map { VersionClock.version(milliseconds: $0) }
-        #expect(ReadVersions.agreed(from: promised, wallMilliseconds: 1_000) == promised)
+        #expect(ReadVersions.agreed(from: promised) == nil)
     }
 
     @Test func answersAreOfOneMomentWhenEachLastsUntilTheNewest() {

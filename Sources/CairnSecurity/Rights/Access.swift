@@ -15,23 +15,31 @@ package enum Access: Sendable {
     /// It depends on the arguments. The rule says no to what it cannot read.
     case rule(@Sendable (Demand) -> Bool)
 
+    /// What the command may reach; nil when it may not be given.
+    package func clearance(for demand: Demand) -> Clearance? {
+        isGranted(demand) ? Clearance(account: demand.account, resources: demand.cleared) : nil
+    }
+
     package func isGranted(_ demand: Demand) -> Bool {
         switch self {
         case .anyone, .anyUser: true
         case .collection(let actions): demand.isAllowed(actions)
         case .database(let actions): demand.rights.allow(actions, on: demand.database)
         case .cluster(let actions): demand.rights.allow(onCluster: actions)
-        case .rule(let rule): demand.isUnambiguous && rule(demand)
+        case .rule(let rule): rule(demand)
         }
     }
 }
 
-/// A command and the user who gives it.
-package struct Demand {
+/// A command and the user who gives it. It notes each collection on which it is asked for a right that the user has.
+///
+/// - Precondition: no field of the command is there twice.
+package final class Demand {
     package let account: Account
     package let database: BSONString
     package let body: Document
     private let sequences: [(name: String, documents: [Document])]
+    fileprivate var cleared: Set<Resource> = []
 
     package init(
         by account: Account, database: BSONString, body: Document,
@@ -53,12 +61,27 @@ package struct Demand {
 
     /// The same for another collection of the command's database.
     package func isAllowed(_ actions: Actions, on name: Value?) -> Bool {
-        name?.asString.map { rights.allow(actions, on: database, $0) } ?? false
+        name?.asString.map { isAllowed(actions, on: database, $0) } ?? false
     }
 
     /// The same for `database.collection`.
     package func isAllowed(_ actions: Actions, onFullName name: Value?) -> Bool {
-        Self.split(name).map { rights.allow(actions, on: $0.database, $0.collection) } ?? false
+        Self.split(name).map { isAllowed(actions, on: $0.database, $0.collection) } ?? false
+    }
+
+    /// The same for a collection of any database.
+    package func isAllowed(_ actions: Actions, on database: BSONString, _ collection: BSONString) -> Bool {
+        guard rights.allow(actions, on: database, collection) else { return false }
+        cleared.insert(.collection(database: database, collection))
+        return true
+    }
+
+    /// Whether a command that this one carries may be given. What that may reach, this one may.
+    package func isGranted(_ access: Access, forInner body: Document) -> Bool {
+        let inner = Demand(by: account, database: database, body: body)
+        guard access.isGranted(inner) else { return false }
+        cleared.formUnion(inner.cleared)
+        return true
     }
 
     package static func split(_ fullName: Value?) -> (database: BSONString, collection: BSONString)? {
@@ -71,18 +94,5 @@ package struct Demand {
     /// The documents of an array of the body, or of the sequence that stands for it.
     package func documents(_ name: String) -> [Document] {
         sequences.first { $0.name == name }?.documents ?? body[name]?.asArray?.map { $0.asDocument ?? Document() } ?? []
-    }
-
-    /// Whether no field is there twice. Otherwise a rule might read one of them, and the command the other.
-    fileprivate var isUnambiguous: Bool {
-        // No command has so many fields, and the search stays short.
-        let fieldsMax = 64
-        var names = sequences.map { BSONString($0.name) }
-        names.reserveCapacity(16)
-        for element in body {
-            guard names.count < fieldsMax, !names.contains(element.name) else { return false }
-            names.append(element.name)
-        }
-        return true
     }
 }

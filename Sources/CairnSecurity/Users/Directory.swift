@@ -74,7 +74,46 @@ package struct Directory: Sendable {
         return found
     }
 
+    /// The users who have one of these roles, also by inheritance.
+    package func holders(of wanted: [Name]) -> [Name] {
+        let wanted = Set(wanted)
+        return users.values.filter { !wanted.isDisjoint(with: closure(of: $0.roles)) }.map(\.name)
+    }
+
     func rights(of roles: [Name]) -> Rights { Rights(roles.flatMap { privileges(of: $0) ?? [] }) }
+
+    /// False for a change that is known to take nothing from anybody.
+    package func mayLoseRight(by change: DirectoryChange) -> Bool {
+        switch change {
+        case .begin: false
+        case .user(let user): users[user.name].map { !Set(user.roles).isSuperset(of: $0.roles) } ?? false
+        case .role(let role): roles[role.name] != nil
+        case .dropUsers, .dropRoles: true
+        }
+    }
+
+    /// Refuses a change after which nobody could make users any more, or anybody on a node's machine could.
+    ///
+    /// - Throws: code 20.
+    /// - Complexity: linear in the users and roles.
+    package func requireAdministrator(after change: DirectoryChange) throws(QueryError) {
+        var next = self
+        next.apply(change, numbered: number + 1)
+        guard next.users.isEmpty && !users.isEmpty || !next.hasAdministrator && hasAdministrator else { return }
+        throw QueryError(
+            .illegalOperation,
+            "no user would be left who can make users; first give another the role userAdminAnyDatabase or root")
+    }
+
+    /// Whether a user can make users with any role. Only roles of `admin` have rights there.
+    private var hasAdministrator: Bool {
+        var seen: Set<[Name]> = []
+        return users.values.contains { user in
+            let held = user.roles.filter { $0.database == "admin" }
+            return seen.insert(held).inserted
+                && rights(of: closure(of: held)).allow([.createUser, .grantRole], on: "admin")
+        }
+    }
 
     func restrictions(of roles: [Name]) -> [Restrictions] {
         roles.compactMap { self.roles[$0]?.restrictions }.filter { !$0.isEmpty }
@@ -90,8 +129,7 @@ package final class Account: Sendable {
     /// The number of the change since which the user has lost no right, as far as this node has seen. A cursor that was
     /// opened in another tenure may hold what its user must not read any more.
     package let tenure: Int64
-    /// Mixed into the ids of its sessions, so that nobody else can repeat or block one of its writes.
-    package let sessionKey: (high: UInt64, low: UInt64)
+    private let sessionKey: [UInt8]
     private let id: [UInt8]
     private let restrictions: [Restrictions]
 
@@ -105,8 +143,7 @@ package final class Account: Sendable {
         self.rights = rights
         id = user.id
         restrictions = [user.restrictions] + directory.restrictions(of: roles)
-        func word(_ bytes: ArraySlice<UInt8>) -> UInt64 { bytes.reduce(0) { $0 << 8 | UInt64($1) } }
-        sessionKey = (word(user.sessionKey.prefix(8)), word(user.sessionKey.suffix(8)))
+        sessionKey = user.sessionKey
         // The roles themselves count too: a view may filter by `$$USER_ROLES`.
         if let former, former.id == user.id, rights.include(former.rights), Set(roles).isSuperset(of: former.roles) {
             tenure = former.tenure
@@ -117,6 +154,15 @@ package final class Account: Sendable {
 
     /// Whether both are one user, and not two that had one name.
     package func isSameUser(as other: Account) -> Bool { id == other.id }
+
+    /// The 16 bytes by which groups know one of its sessions: a keyed hash of the id. They may be shown to anybody,
+    /// since no other user can find an id that gives the same.
+    package func session(_ id: [UInt8]) -> ArraySlice<UInt8> {
+        Mechanism.scramSHA256.sign(id, key: sessionKey).prefix(16)
+    }
+
+    /// The same as nodes of level 6 and below work it out. Whoever sees one can aim at another user's.
+    package func mixedSession(_ id: [UInt8]) -> ArraySlice<UInt8> { zip(id, sessionKey).map { $0 ^ $1 }[...] }
 
     /// Whether the restrictions of the user and those of each of its roles let it in.
     package func mayLogIn(from client: IPAddress?, at server: IPAddress?) -> Bool {

@@ -5,7 +5,7 @@ package struct User: Sendable {
     package let name: Name
     /// Tells it from an earlier user of its name.
     let id: [UInt8]
-    /// Sixteen bytes that no command shows; see ``Account/sessionKey``.
+    /// Sixteen bytes that no command shows; see ``Account/session(_:)``.
     let sessionKey: [UInt8]
     package var credentials: [Mechanism: StoredCredential] = [:]
     var roles: [Name] = []

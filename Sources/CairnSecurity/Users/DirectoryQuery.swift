@@ -60,6 +60,27 @@ package struct DirectoryQuery: Sendable {
         return Document().appending("\(kind)s", .list(found)).appending("ok", 1.0)
     }
 
+    /// All users or roles as MongoDB stores them in `admin.system.users` and `admin.system.roles`.
+    package static func stored(_ kind: Name.Kind, in directory: Directory) throws(QueryError) -> [Document] {
+        guard kind == .role else {
+            let query = try DirectoryQuery(.user, ["usersInfo": 1, "showCredentials": true], in: "admin")
+            return directory.users.sorted { $0.key < $1.key }.compactMap { name, user in
+                query.user(name, directory).map { restricted($0.removing("mechanisms"), by: user.restrictions) }
+            }
+        }
+        return directory.roles.sorted { $0.key < $1.key }.map { name, role in
+            let document: Document = [
+                "_id": name.identifier, "role": .string(name.name), "db": .string(name.database),
+                "privileges": role.privileges.value, "roles": role.roles.value(.role),
+            ]
+            return restricted(document, by: role.restrictions)
+        }
+    }
+
+    private static func restricted(_ document: Document, by restrictions: Restrictions) -> Document {
+        restrictions.isEmpty ? document : document.appending("authenticationRestrictions", restrictions.value)
+    }
+
     private func shows(_ option: String) -> Bool { body[option]?.isTruthy == true }
 
     private func names(in directory: Directory) -> [Name] {

@@ -2,8 +2,6 @@ import CairnBSON
 import CairnSecurity
 
 /// Who may give the commands whose needs depend on their arguments, by MongoDB's "Required Access".
-///
-/// Below the body's own fields a name may come twice. A rule then asks for what either of them needs.
 extension Access {
     // MARK: Writes
 
@@ -57,7 +55,7 @@ extension Access {
         guard let inner = demand.argument?.asDocument, let name = inner.first?.name.string,
             let specification = RoutedCommand.named(name)?.specification, specification.traits.contains(.planned)
         else { return false }
-        return specification.access.isGranted(Demand(by: demand.account, database: demand.database, body: inner))
+        return demand.isGranted(specification.access, forInner: inner)
     }
 
     /// For a command whose own field is `database.collection`.
@@ -100,12 +98,13 @@ extension Access {
 
     static let renaming = rule { demand in
         guard let from = Demand.split(demand.argument), let to = Demand.split(demand.body["to"]) else { return false }
-        func source(_ actions: Actions) -> Bool { demand.rights.allow(actions, on: from.database, from.collection) }
-        func target(_ actions: Actions) -> Bool { demand.rights.allow(actions, on: to.database, to.collection) }
+        func source(_ actions: Actions) -> Bool { demand.isAllowed(actions, on: from.database, from.collection) }
+        func target(_ actions: Actions) -> Bool { demand.isAllowed(actions, on: to.database, to.collection) }
         guard !demand.body.says("dropTarget") || target([.dropCollection]) else { return false }
         // A new name must not let anybody read what it could not read under the old one.
         let isPlain = from.database == to.database && demand.rights.allow([.renameCollectionSameDB], on: from.database)
-        return isPlain && (source([.find]) || !target([.find]))
+        // The right on the database stands for both names, which need none of their own.
+        return isPlain && source([]) && target([]) && (source([.find]) || !target([.find]))
             || source([.find, .dropCollection]) && target([.insert, .createIndex])
     }
 

@@ -84,6 +84,6 @@ struct PipelineAccess {
         guard let database = (names["db"] ?? .string(demand.database)).asString,
             let collection = names["coll"]?.asString
         else { return false }
-        return demand.rights.allow(needed, on: database, collection)
+        return demand.isAllowed(needed, on: database, collection)
     }
 }

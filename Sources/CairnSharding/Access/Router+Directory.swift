@@ -8,10 +8,12 @@ extension Router {
 
     /// The directory with all changes that were stored before this call.
     ///
-    /// - Parameter patience: for each page, in nanoseconds.
+    /// - Parameters:
+    ///   - patience: for each page, in nanoseconds.
+    ///   - deadline: for all of them.
     /// - Returns: also the changes that it has taken in.
     package func read(
-        _ known: Directory, patience: UInt64
+        _ known: Directory, patience: UInt64, deadline: UInt64 = .max
     ) async throws(QueryError) -> (Directory, [DirectoryChange]) {
         var directory = known
         var changes: [DirectoryChange] = []
@@ -21,7 +23,7 @@ extension Router {
                 filter: ["_id": ["$gt": .int64(directory.number)], "kind": ["$exists": true]], first: Self.changesAtOnce
             )
             page.sort = ["_id": 1]
-            let context = CommandContext(deadline: clock.nanoseconds + patience)
+            let context = CommandContext(deadline: min(deadline, clock.nanoseconds + patience))
             let reply = try await askCatalog(.find, CatalogCollections.directory, body: page.document, context)
             guard !reply.documents.isEmpty else { return (directory, changes) }
             var turnBegan = clock.nanoseconds

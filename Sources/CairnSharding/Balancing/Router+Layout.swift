@@ -27,7 +27,8 @@ extension Router {
         let context = CommandContext(deadline: deadline)
         return try await repeatingWhileStale(context) { (_) async throws(QueryError) in
             let stored = try await storedLayout(deadline: deadline)
-            let current = stored.map { $0.version < layout.version ? layout : $0 } ?? layout
+            // After a cluster has moved as a whole, the nodes have the stored version with newer addresses.
+            let current = stored.map { $0.version <= layout.version ? layout : $0 } ?? layout
             let next = try current.applying(change)
             if next == current { return current }
             if try await store(next, over: stored, context) { return next }

@@ -67,6 +67,15 @@ final class GroupCaller {
         return true
     }
 
+    /// The same by the wall clock of the node that names the version, if it has told that.
+    func hear(_ version: Version, atWallMilliseconds wall: Int64?) -> Bool {
+        guard let wall else { return hear(version) }
+        if VersionClock.milliseconds(of: version) <= UInt64(clamping: wall) + Self.aheadMillisecondsMax {
+            time = max(time, version)
+        }
+        return version <= time
+    }
+
     // MARK: - Numbers
 
     /// A stamp for a write whose client gave none; every one taken is given back.
@@ -125,7 +134,11 @@ final class GroupCaller {
         }
         let unanswered = await answers.wait()
         for index in unanswered { attempts[index].abandon() }
-        return answers.all
+        let all = answers.all
+        if let time = context.operationTime {
+            for (answer, question) in zip(all, questions) { time.note(answer.result, to: question.request) }
+        }
+        return all
     }
 
     /// Asks one group and waits for its answer.
@@ -136,7 +149,10 @@ final class GroupCaller {
             awaited.set(result)
         }
         attempt.start()
-        if let result = await awaited.result(isInterruptible: question.isInterruptible) { return result }
+        if let result = await awaited.result(isInterruptible: question.isInterruptible) {
+            context.operationTime?.note(result, to: question.request)
+            return result
+        }
         attempt.abandon()
         return .failure(.error(Router.interrupted))
     }

@@ -41,8 +41,10 @@ extension Router {
             "query": ["_id": "collection"], "update": ["$inc": ["last": .int64(1)]], "upsert": true, "new": true,
         ]
         let reply = try await askCatalog(.findAndModify, CatalogCollections.counters, body: body, context)
+        // A recovery may have set the counter back, while data groups keep the documents of the numbers that it forgot.
+        let skipped = layout.recoveries << 20
         guard let counter = FindAndModifyReply(reply.body).image, let last = try counter.integer("last"),
-            let id = UInt32(exactly: last - 1 + CatalogCollections.firstUserID)
+            let id = UInt32(exactly: last - 1 + CatalogCollections.firstUserID + skipped)
         else { throw QueryError(.internalError, "no more numbers for collections") }
         return CollectionID(id)
     }

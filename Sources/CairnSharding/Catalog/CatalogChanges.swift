@@ -14,7 +14,6 @@ extension Router {
         placement: CollectionDescriptor.Placement = .spread, chunks: [Chunk]? = nil,
         state: CatalogEntry.State = .ready, isCopy: Bool = false, _ context: CommandContext
     ) async throws(QueryError) -> CollectionDescriptor? {
-        try await checkCase(ofDatabase: namespace.database, context)
         let id = try await nextCollectionID(context)
         var uuid: [UInt8] = []
         for _ in 0..<2 {
@@ -29,19 +28,23 @@ extension Router {
             indexes: indexes, placement: placement, isClustered: true,
             chunks: chunks ?? self.chunks(for: placement, of: id, namespace.database, options))
         descriptor.isCopy = isCopy
+        if level >= .transactions { descriptor.createdAt = time }
         if descriptor.lacksCollatedID, let collation = options["collation"]?.asDocument,
             let version = try await sharedRules(storing: [collation], context)
         {
             descriptor.addCollatedID(collations: version)
         }
-        if let transaction = context.clientsTransaction {
-            try keep(descriptor, in: transaction)
+        return try await entering(database: namespace.database, context) {
+            () async throws(QueryError) -> CollectionDescriptor? in
+            if let transaction = context.clientsTransaction {
+                try keep(descriptor, in: transaction)
+                return descriptor
+            }
+            let entry = CatalogEntry(descriptor, state: state, since: clock.wallMilliseconds)
+            guard try await addCatalogEntry(entry, context) else { return nil }
+            if !descriptor.isView { shardMap.remember(descriptor, as: namespace) }
             return descriptor
         }
-        let entry = CatalogEntry(descriptor, state: state, since: clock.wallMilliseconds)
-        guard try await addCatalogEntry(entry, context) else { return nil }
-        if !descriptor.isView { shardMap.remember(descriptor, as: namespace) }
-        return descriptor
     }
 
     /// Where a new collection's slots go: over all groups, or to one.
@@ -141,6 +144,7 @@ extension Router {
         _ collections: [CollectionDescriptor], in state: CatalogEntry.State? = nil, _ context: CommandContext
     ) async throws(QueryError) -> [CollectionDescriptor] {
         guard !collections.isEmpty else { return [] }
+        try await noteHomes(of: collections.filter { !$0.isCopy }, context)
         let entries = collections.map { current in
             var gone = current
             gone.epoch += 1

@@ -127,6 +127,15 @@ enum CatalogCollections {
         id: .notices, uuid: [UInt8](repeating: 0, count: 15) + [5], database: "config", name: "system.notices",
         placement: .single, chunks: ShardMap.whole(in: .meta))
 
+    /// What is known of names for a while: where their collections were (``FormerHomes``), and how a database that is
+    /// being made is spelled (`DatabaseNames.swift`).
+    static let names = CollectionDescriptor(
+        id: CollectionID(6), uuid: [UInt8](repeating: 0, count: 15) + [6], database: "config", name: "system.names",
+        indexes: [
+            IndexDescriptor(id: IndexID(1), name: "until_1", key: ["until": 1], options: ["expireAfterSeconds": 0])
+        ],
+        placement: .single, chunks: ShardMap.whole(in: .meta))
+
     static func descriptor(of namespace: Namespace) -> CollectionDescriptor? {
         guard namespace.database == "config" else { return nil }
         switch namespace.collection {

@@ -57,25 +57,30 @@ final class CatalogLease {
     }
 }
 
-/// A collection that is being copied, as a router has seen it first.
-struct StandingCopy {
-    let epoch: UInt64
-    let since: Int64
-    let seenAt: UInt64
+/// Tells for how long nobody has renewed an entry, by this router's monotonic clock. The date in the entry is by
+/// another's wall clock, so only that it changes says anything.
+struct CatalogLeaseWatch {
+    private static let countMax = 10_000
+
+    private var seen: [CollectionID: (epoch: UInt64, since: Int64, at: UInt64)] = [:]
+
+    /// Milliseconds since this router first saw the entry as it is.
+    mutating func silence(of entry: CatalogEntry, now: UInt64) -> Int64 {
+        let (id, epoch) = (entry.descriptor.id, entry.descriptor.epoch)
+        if let first = seen[id], first.epoch == epoch, first.since == entry.since {
+            return Int64((now - first.at) / 1_000_000)
+        }
+        // To forget them only makes the wait longer.
+        if seen.count >= Self.countMax { seen = [:] }
+        seen[id] = (epoch, entry.since, now)
+        return 0
+    }
 }
 
 extension Router {
-    /// Whether nobody speaks any more for a collection that is being copied: its entry is old, or has stayed the same
-    /// for as long before this router's eyes, as when a wall clock that ran ahead has dated it.
+    /// Whether nobody speaks any more for a collection that is being copied or filled.
     func isAbandoned(_ entry: CatalogEntry) -> Bool {
-        if clock.wallMilliseconds - entry.since > Router.abandonedAfterMilliseconds { return true }
-        let id = entry.descriptor.id
-        if let first = standing[id], first.epoch == entry.descriptor.epoch, first.since == entry.since {
-            return clock.nanoseconds - first.seenAt > UInt64(Router.abandonedAfterMilliseconds) * 1_000_000
-        }
-        // To forget them costs ten seconds more.
-        if standing.count >= 1_000 { standing = [:] }
-        standing[id] = StandingCopy(epoch: entry.descriptor.epoch, since: entry.since, seenAt: clock.nanoseconds)
-        return false
+        let patience = entry.state == .filling ? Self.abandonedCopyAfterMilliseconds : Self.abandonedAfterMilliseconds
+        return leases.silence(of: entry, now: clock.nanoseconds) > patience
     }
 }

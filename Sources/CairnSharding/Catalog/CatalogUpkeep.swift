@@ -14,6 +14,8 @@ extension Router {
     /// Finishes or undoes what routers began and, being gone, will not finish. Safe to call at any time by any number
     /// of routers; every few seconds by the node that leads the meta group is enough.
     public func resumeCatalogWork() async {
+        // What fails is tried again at the next call.
+        try? await CatalogRepair(router: self).run()
         let context = ownStep
         let now = clock.wallMilliseconds
         // A failure is met again at the next call.
@@ -54,7 +56,7 @@ extension Router {
         case .copying, .sealed, .moving:
             guard isAbandoned(outline), let entry = try await unchangedEntry(outline, context) else { return }
             try await reopen(entry, context)
-        case .filling where age > Router.abandonedCopyAfterMilliseconds:
+        case .filling where isAbandoned(outline):
             _ = try await drop([outline.descriptor], in: .filling, context)
         case .ready, .dropping, .filling: return
         }

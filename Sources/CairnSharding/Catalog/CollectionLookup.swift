@@ -35,8 +35,11 @@ extension Router {
             transaction.state.transientFailure = .snapshotUnavailable(namespace.description)
             throw .snapshotUnavailable(namespace.description)
         }
-        if found == nil, let transaction = context.transaction, !transaction.state.missing.contains(namespace) {
-            transaction.state.missing.append(namespace)
+        guard let transaction = context.transaction else { return found }
+        if found == nil, transaction.isClients {
+            if !transaction.state.missing.contains(namespace) { transaction.state.missing.append(namespace) }
+        } else if let snapshot = transaction.state.snapshot, found.map({ $0.isYounger(than: snapshot) }) ?? true {
+            try await requireAbsent(namespace, in: transaction, context)
         }
         return found
     }
@@ -70,7 +73,7 @@ extension Router {
         try refuseCatalogWrite(namespace)
         while true {
             if let found = try await collection(namespace, fresh: fresh, context) { return found }
-            if namespace.collection.hasPrefix("system."), namespace.collection != "system.js" {
+            if namespace.collection.isBelow("system"), namespace.collection != "system.js" {
                 throw QueryError(.invalidNamespace, "Invalid system namespace: \(namespace)")
             }
             if let made = try await createCollection(namespace, context) {
@@ -96,7 +99,7 @@ extension Router {
         guard let name = try command.body.string(command.name) else {
             throw QueryError(.invalidNamespace, "collection name has invalid type")
         }
-        return try Namespace(database: command.database, collection: name)
+        return try command.reach(Namespace(database: command.database, collection: name))
     }
 
     /// After this long a change that nobody speaks for belongs to a router that is gone; see ``CatalogLease``.
@@ -107,4 +110,9 @@ extension Router {
 
     /// For so long after a change it is seen to that all groups hear of it.
     static let changesLookedAfterMilliseconds: Int64 = 300_000
+}
+
+extension CollectionDescriptor {
+    /// Whether it reads as empty at a snapshot at which another collection may have had its name.
+    fileprivate func isYounger(than snapshot: Version) -> Bool { snapshot < createdAt && snapshot >= readableSince }
 }

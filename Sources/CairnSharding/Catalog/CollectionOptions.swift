@@ -73,9 +73,9 @@ struct CollectionOptions {
         case nil: placement = limits == nil && document["collation"] == nil ? .spread : .single
         case "single": placement = .single
         case "spread":
-            guard limits == nil else {
-                throw QueryError(
-                    .invalidOptions, "a capped collection lives in one group: 'placement' cannot be 'spread'")
+            guard limits == nil, document["collation"] == nil else {
+                let kind = limits == nil ? "collection with a collation" : "capped collection"
+                throw QueryError(.invalidOptions, "a \(kind) lives in one group: 'placement' cannot be 'spread'")
             }
             placement = .spread
         case let other?:

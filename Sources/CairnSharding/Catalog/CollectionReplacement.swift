@@ -10,13 +10,15 @@ extension Router {
     ///
     /// - Parameter model: The target as it was when `from` was made after it; its options and indexes must still be the
     ///   same. Nil when nothing has to be.
+    /// - Parameter id: The number that `from` must have; nil for any.
     /// - Throws: code 17152 when they are not.
     func replaceCollection(
-        _ from: Namespace, over target: Namespace, since model: CollectionDescriptor? = nil, for command: CommandContext
+        _ from: Namespace, numbered id: CollectionID? = nil, over target: Namespace,
+        since model: CollectionDescriptor? = nil, for command: CommandContext
     ) async throws(QueryError) {
         try await repeatingWhileStale(command.unhurried) { (_) async throws(QueryError) in
             let old = try await changeable(target, for: command)
-            guard let current = try await changeable(from, for: command) else {
+            guard let current = try await changeable(from, for: command), current.id == id ?? current.id else {
                 throw QueryError(.namespaceNotFound, "Source collection \(from) does not exist")
             }
             let context = step(of: command)
@@ -25,6 +27,7 @@ extension Router {
             renamed.name = target.collection
             renamed.epoch += 1
             renamed.readableSince = max(current.readableSince, try await renamingVersion(of: [current], context))
+            try await noteHomes(of: (id == nil ? [current] : []) + (old.map { [$0] } ?? []), context)
             if let old {
                 if let model, old.options != model.options || Set(old.indexes) != Set(model.indexes) {
                     throw QueryError(

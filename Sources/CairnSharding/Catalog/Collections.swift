@@ -15,7 +15,7 @@ extension Router {
     func create(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
         try refuseCatalogWrite(namespace)
-        if namespace.collection.hasPrefix("system.") {
+        if namespace.collection.isBelow("system") {
             throw QueryError(.invalidNamespace, "Invalid system namespace: \(namespace)")
         }
         if command.body["viewOn"] != nil { return try await createView(namespace, command) }
@@ -84,14 +84,14 @@ extension Router {
         guard let fromName = try command.body.string(command.name), let toName = try command.body.string("to") else {
             throw QueryError(.missingRequiredField, "BSON field 'renameCollection.to' is missing but a required field")
         }
-        let from = try Namespace(parsing: fromName)
-        let to = try Namespace(parsing: toName)
+        let from = try command.reach(Namespace(parsing: fromName))
+        let to = try command.reach(Namespace(parsing: toName))
         try refuseCatalogWrite(from)
         try refuseCatalogWrite(to)
         guard from != to else {
             throw QueryError(.illegalOperation, "Can't rename a collection to itself")
         }
-        for namespace in [from, to] where namespace.collection.hasPrefix("system.") {
+        for namespace in [from, to] where namespace.collection.isBelow("system") {
             throw QueryError(
                 .illegalOperation, "error with namespace \(namespace): system collections keep their names")
         }
@@ -110,7 +110,6 @@ extension Router {
             try await replaceCollection(from, over: to, for: context)
             return Router.done
         }
-        try await checkCase(ofDatabase: to.database, context)
         return try await repeatingWhileStale(context.unhurried) { (_) async throws(QueryError) in
             guard let current = try await changeable(from, for: command.context) else {
                 throw QueryError(.namespaceNotFound, "Source collection \(from) does not exist")
@@ -122,7 +121,11 @@ extension Router {
             renamed.epoch += 1
             renamed.readableSince = max(current.readableSince, try await renamingVersion(of: [current], context))
             let entry = CatalogEntry(renamed, since: clock.wallMilliseconds)
-            if try await replaceCatalogEntry(entry, ifEpoch: current.epoch, context) {
+            try await noteHomes(of: [current], context)
+            let isRenamed = try await entering(database: to.database, context) { () async throws(QueryError) in
+                try await replaceCatalogEntry(entry, ifEpoch: current.epoch, context)
+            }
+            if isRenamed {
                 try await finishRename(renamed, from: from, to: to, context)
                 return Router.done
             }
@@ -211,9 +214,9 @@ extension Router {
         let namesOnly = command.body.flag("nameOnly") ?? false
         let filter = try command.body.nested("filter") ?? Document()
         // These are there without a collection of a client's.
-        var collections: [String: [CollectionDescriptor]] = ["admin": [], "config": []]
+        var collections: [BSONString: [CollectionDescriptor]] = ["admin": [], "config": []]
         for entry in try await catalogEntries(CatalogSelection(), command.context) where entry.isClients {
-            collections[entry.descriptor.database, default: []].append(entry.descriptor)
+            collections[BSONString(entry.descriptor.database), default: []].append(entry.descriptor)
         }
         var databases: [Document] = []
         var total: Int64 = 0
@@ -221,8 +224,8 @@ extension Router {
         let limit = command.account.map(\.rights).flatMap {
             $0.allow(onCluster: [.listDatabases]) && !command.body.says("authorizedDatabases") ? nil : $0
         }
-        for name in collections.keys.sorted() where limit?.touch(BSONString(name)) ?? true {
-            var document: Document = ["name": .string(BSONString(name))]
+        for name in collections.keys.sorted() where limit?.touch(name) ?? true {
+            var document: Document = ["name": .string(name)]
             if !namesOnly {
                 var size: Int64 = 0
                 for descriptor in collections[name]! where !descriptor.isView {

@@ -4,6 +4,8 @@
 /// Absence is not remembered, because nothing would tell that it ended.
 struct ShardMap {
     private var descriptors: [Namespace: CollectionDescriptor] = [:]
+    /// Of the names that numbered writes have gone to.
+    var formerHomes: [Namespace: FormerHomes] = [:]
 
     subscript(namespace: Namespace) -> CollectionDescriptor? { descriptors[namespace] }
 
@@ -13,6 +15,7 @@ struct ShardMap {
 
     mutating func forget(_ namespace: Namespace) {
         descriptors[namespace] = nil
+        formerHomes[namespace] = nil
     }
 
     /// Cuts the slots into one chunk a group, as even as the numbers allow.

@@ -23,6 +23,10 @@ public struct ClientCommand: Sendable {
 
     /// See ``CommandContext/account``.
     package private(set) var account: Account?
+    /// What it may reach; nil where nobody is held to rights, and for a command that the router gives itself.
+    var clearance: Clearance?
+    /// Who is logged in, held to its rights or not. ``Router/run(_:)`` makes ``session`` that user's, and clears this.
+    var sessionOwner: Account?
 
     /// What holds while it is carried out; ``Router/run(_:)`` sets it.
     var context = CommandContext.endless
@@ -59,35 +63,37 @@ public struct ClientCommand: Sendable {
         account = context.account
     }
 
-    /// Makes it a user's command. Its session is that user's alone from here on.
+    /// Makes it a user's command.
     ///
-    /// - Parameter isHeld: whether the user's rights bound it. The session is the same either way: while a cluster is
-    ///   being closed, a write may be tried again on a node that has another mode.
-    package mutating func attribute(to account: Account, isHeld: Bool) {
-        if isHeld { self.account = account }
-        session = session.map {
-            SessionStamp(
-                sessionHigh: $0.sessionHigh ^ account.sessionKey.high,
-                sessionLow: $0.sessionLow ^ account.sessionKey.low, transactionNumber: $0.transactionNumber)
-        }
+    /// - Parameter clearance: nil when the user's rights do not bound it. The session is the same either way: while a
+    ///   cluster is being closed, a write may be tried again on a node that has another mode.
+    package mutating func attribute(to user: Account?, within clearance: Clearance?) {
+        self.clearance = clearance
+        account = clearance?.account
+        sessionOwner = account ?? user
     }
 
-    /// Reads name, `$db`, `lsid` and `txnNumber` out of an OP_MSG's body.
+    /// Reads name, `lsid` and `txnNumber` out of an OP_MSG's body.
     ///
+    /// - Parameter database: the one on which rights were checked.
     /// - Throws: what MongoDB says to a body without a command or a database.
     package init(
-        _ declaration: RoutedCommand, body: Document, sequences: [(name: String, documents: [Document])]
+        _ declaration: RoutedCommand, database: String, body: Document,
+        sequences: [(name: String, documents: [Document])]
     ) throws(QueryError) {
         guard let first = body.first else {
             throw QueryError(.commandNotFound, "a command needs a name, and this one has no field")
         }
-        guard let database = try body.string("$db") else {
+        guard try body.string("$db") != nil else {
             throw QueryError(.missingRequiredField, "OP_MSG requests require a $db argument")
         }
         self.init(
             declaration, name: first.name.string, database: database, body: body, sequences: sequences,
             session: try ClientCommand.session(in: body))
     }
+
+    /// The session as its client calls it.
+    package var sessionID: Binary? { body["lsid"]?.asDocument?["id"]?.asBinary }
 
     /// How many statements it has; 0 for a command that has none.
     var statementCount: Int {

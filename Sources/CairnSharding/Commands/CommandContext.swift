@@ -19,6 +19,8 @@ struct CommandContext: Sendable {
     var readVersion: Version?
     /// The transaction that it is a part of, or the snapshot that it reads at.
     var transaction: RouterTransaction?
+    /// Hears of the changes of a command that writes documents.
+    var operationTime: OperationTime?
 
     /// For work that no client waits for, and for steps that are bounded by their size.
     static let endless = CommandContext(deadline: .max)

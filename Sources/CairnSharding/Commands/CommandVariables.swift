@@ -1,12 +1,15 @@
 import CairnSecurity
 import CairnBSON
 import CairnQuery
+import Glibc
 
 /// The `let` of commands, whose expressions depend on no document: they are evaluated here, once, and groups are sent
 /// values.
 extension Router {
     func variables(of command: ClientCommand) async throws(QueryError) -> Document? {
-        let given = try await values(of: try command.body.nested("let"), command.context)
+        let time = command.namesClusterTime ? try await clusterTime(command.context) : nil
+        var given = try await values(of: try command.body.nested("let"), at: time, command.context)
+        if let time { given = Self.adding(time, to: given) }
         return command.namesUserRoles ? Self.adding(rolesOf: command.account, to: given) : given
     }
 
@@ -16,13 +19,32 @@ extension Router {
         return (variables ?? Document()).removing(userRoles).appending(userRoles, account.rolesVariable)
     }
 
+    /// `$$CLUSTER_TIME`: at or after all that any group has acknowledged.
+    func clusterTime(_ context: CommandContext) async throws(QueryError) -> Timestamp {
+        let acknowledged = try await barrier.pass(context).versions
+        let silent = layout.groups.map(\.id).filter { acknowledged[$0] == nil }.map { ($0, CollectionID.system) }
+        let promised = try await caller.highestPromise(of: silent, context.timeAlone)
+        let now = VersionClock.version(milliseconds: UInt64(clamping: clock.wallMilliseconds))
+        let version = max(acknowledged.values.max() ?? .zero, promised, time, now)
+        caller.hear(version)
+        return Timestamp(version)
+    }
+
+    static func adding(_ time: Timestamp, to variables: Document?) -> Document {
+        (variables ?? Document()).removing(clusterTimeName).appending(clusterTimeName, .timestamp(time))
+    }
+
+    private static let clusterTimeName = "CLUSTER_TIME"
+
     /// Each group lists them on its loop, for each share of a write.
     private static let variablesMax = 10_000
     fileprivate static let userRoles = "USER_ROLES"
 
-    private func values(of variables: Document?, _ context: CommandContext) async throws(QueryError) -> Document? {
+    private func values(
+        of variables: Document?, at time: Timestamp?, _ context: CommandContext
+    ) async throws(QueryError) -> Document? {
         guard let variables else { return nil }
-        let environment = QueryContext(nowMilliseconds: clock.wallMilliseconds)
+        let environment = QueryContext(nowMilliseconds: clock.wallMilliseconds, clusterTime: time)
         return try await hereOrApart(reading: variables.byteCount, context) { () throws(QueryError) in
             guard variables.count <= Router.variablesMax else {
                 throw QueryError(
@@ -45,21 +67,35 @@ extension Router {
 
 extension ClientCommand {
     /// Whether it is a user's, and may have `$$USER_ROLES` in an expression.
-    var namesUserRoles: Bool {
-        guard account != nil, declaration?.specification.kind != .insert else { return false }
-        return body.hasUserRoles || sequences.contains { $0.documents.contains(where: \.hasUserRoles) }
+    var namesUserRoles: Bool { account != nil && names("$$USER_ROLES") }
+
+    /// Whether it may have `$$CLUSTER_TIME` in an expression.
+    var namesClusterTime: Bool { names(Document.clusterTimeVariable) }
+
+    private func names(_ variable: StaticString) -> Bool {
+        guard declaration?.specification.kind != .insert else { return false }
+        return body.mentions(variable) || sequences.contains { $0.documents.contains { $0.mentions(variable) } }
     }
 }
 
 extension Document {
-    fileprivate var hasUserRoles: Bool {
-        // Each command of a user comes by here. Of two dollar signs in a row, one is at an odd place.
-        let bytes = bytes
-        let span = bytes.span
-        func isAt(_ place: Int) -> Bool { bytes.dropFirst(place).starts(with: "$$USER_ROLES".utf8) }
-        for place in stride(from: 1, to: span.count, by: 2) where span[place] == UInt8(ascii: "$") {
-            if isAt(place - 1) || isAt(place) { return true }
+    static let clusterTimeVariable: StaticString = "$$CLUSTER_TIME"
+
+    /// Whether a variable's name, with its dollar signs, is anywhere in the bytes. Each command but an insertion comes
+    /// by here.
+    func mentions(_ variable: StaticString) -> Bool {
+        let count = variable.utf8CodeUnitCount
+        // Safety: `place` stays within the bytes, and at least `count` of them are left wherever they are compared.
+        return unsafe bytes.withUnsafeBytes { bytes in
+            guard let start = bytes.baseAddress else { return false }
+            var place = 0
+            while place + count <= bytes.count,
+                let found = unsafe memchr(start + place, Int32(UInt8(ascii: "$")), bytes.count - count - place + 1)
+            {
+                if unsafe memcmp(found, variable.utf8Start, count) == 0 { return true }
+                place = unsafe UnsafeRawPointer(found) - start + 1
+            }
+            return false
         }
-        return false
     }
 }

@@ -27,11 +27,11 @@ public struct Namespace: Hashable, Sendable, CustomStringConvertible {
 
     /// Splits a full name at its first dot.
     init(parsing fullName: String) throws(QueryError) {
-        guard let dot = fullName.firstIndex(of: ".") else {
+        let names = fullName.splitAtDots(maxSplits: 1)
+        guard names.count == 2 else {
             throw QueryError(.invalidNamespace, "Invalid namespace specified '\(fullName)'")
         }
-        try self.init(
-            database: String(fullName[..<dot]), collection: String(fullName[fullName.index(after: dot)...]))
+        try self.init(database: String(names[0]), collection: String(names[1]))
     }
 
     /// Zero, slash, backslash, dot, space, quotation mark, dollar.

@@ -20,13 +20,15 @@ extension Router {
     }
 
     /// What a client is told when its command has ended with an error.
-    static func reply(to command: ClientCommand, failingWith error: QueryError) -> Document {
+    ///
+    /// - Parameter isRetryable: false where the command's number is that of a transaction.
+    static func reply(to command: ClientCommand, failingWith error: QueryError, isRetryable: Bool = true) -> Document {
         if error.code == .hostUnreachable, command.body["maxTimeMS"]?.isTruthy == true,
             command.declaration?.specification.timeLimit != .awaitsData
         {
             return errorReply(QueryError(.maxTimeMSExpired, "operation exceeded time limit: \(error.message)"))
         }
-        return errorReply(error, retryable: command.session != nil && isWorthDriversRetry(error))
+        return errorReply(error, retryable: isRetryable && command.session != nil && isWorthDriversRetry(error))
     }
 
     /// Whether an error says that the cluster, not the request, was at fault, so that a numbered write may be sent

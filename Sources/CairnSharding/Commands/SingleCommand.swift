@@ -50,7 +50,7 @@ extension Router {
     private func begin(
         _ command: ClientCommand, cancellation: Cancellation?, completion: @escaping (SingleOutcome) -> Void
     ) -> Bool {
-        guard !command.namesUserRoles else { return false }
+        guard !command.namesUserRoles, !command.namesClusterTime else { return false }
         return switch command.declaration?.shortWay {
         case .insert: beginInsert(command, completion)
         case .find: beginFind(command, cancellation, completion)
@@ -69,7 +69,8 @@ extension Router {
             let (_, descriptor) = collection(arguments.collection, ofSimple: command),
             given.byteCount <= InsertedDocument.bytesAtOnce, command.unreadable.isEmpty,
             !isInBody || given.contains("_id"),
-            let (document, id, _) = try? given.checkedForInsertion(at: insertionTime(of: 0)).withID(makeObjectID())
+            let (document, id, _) = try? given.checkedForInsertion(at: insertionTime(of: 0))
+                .withID(makeObjectID(for: 0, of: command.session))
         else { return false }
         // The same `_id` under the same number, should it have to be sent again: an earlier try may have been carried
         // out.
@@ -235,10 +236,13 @@ extension Router {
             operation, to: Targeting.owner(of: id, in: descriptor), of: descriptor, documents: [statement])
         question.request.session = stamp
         question.request.statementIDs = [0]
-        caller.start(question, context, in: command.context.transaction) { [self] result in
+        caller.start(question, context, in: command.context.transaction) { [self, question] result in
             let outcome: SingleOutcome
             do throws(QueryError) {
-                outcome = .reply(try Self.reply(to: WriteReply(result.reply().body), isUpdate: operation == .update))
+                let answer = try result.reply()
+                let isChange = command.context.transaction == nil && answer.hasChanged(by: question.request)
+                let written = try Self.reply(to: WriteReply(answer.body), isUpdate: operation == .update)
+                outcome = .reply(reply(written, changedAt: isChange ? answer.time : nil))
             } catch {
                 var again = command
                 if command.session == nil { again.routersStamp = stamp }
@@ -254,7 +258,8 @@ extension Router {
     func collection(_ name: String, ofSimple command: ClientCommand) -> (Namespace, CollectionDescriptor)? {
         let namespace = Namespace(trusted: command.database, name)
         guard let descriptor = shardMap[namespace], !descriptor.isView,
-            CatalogCollections.descriptor(of: namespace) == nil
+            CatalogCollections.descriptor(of: namespace) == nil, command.mayReach(namespace),
+            concernsOnly(descriptor, namespace, command)
         else { return nil }
         if let transaction = command.context.transaction {
             guard caller.mayAskAtOnce(about: descriptor, namespace, in: transaction) else { return nil }

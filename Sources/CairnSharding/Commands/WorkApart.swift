@@ -101,11 +101,11 @@ extension Router {
         try await matching(filter, among: documents, ownStep)
     }
 
-    /// ``apart(_:_:)`` for a command of the node itself.
+    /// ``apart(_:_:)`` for a command of the node itself, which has a command's usual time unless it has a limit.
     package func apart<Value: Sendable>(
-        _ work: @escaping @Sendable () throws(QueryError) -> Value
+        until limit: UInt64? = nil, _ work: @escaping @Sendable () throws(QueryError) -> Value
     ) async throws(QueryError) -> Value {
-        try await apart(ownStep, work)
+        try await apart(limit.map { CommandContext(deadline: $0, limit: $0) } ?? ownStep, work)
     }
 
     private static func outcome<Value>(

@@ -1,5 +1,6 @@
 import CairnSecurity
 import CairnBSON
+import CairnQuery
 
 /// The cursors that clients hold at a router, and whose they are.
 ///
@@ -31,6 +32,7 @@ struct CursorTable {
     private struct Owner {
         let account: Account?
         let session: Value?
+        let transaction: Int64?
         let neverTimesOut: Bool
         let command: Document
         let openedAtMilliseconds: Int64
@@ -99,7 +101,8 @@ struct CursorTable {
         else { return }
         let session = command["lsid"]?.compacted()
         cursors[id]?.owner = Owner(
-            account: request.account, session: session, neverTimesOut: command["noCursorTimeout"]?.isTruthy == true,
+            account: request.account, session: session, transaction: request.transactionNumber,
+            neverTimesOut: command["noCursorTimeout"]?.isTruthy == true,
             command: Self.shown(command),
             openedAtMilliseconds: wallMilliseconds)
         cursors[id]?.documents = Int64(cursor["firstBatch"]?.asArray?.count ?? 0)
@@ -113,6 +116,24 @@ struct CursorTable {
 
     /// The user who opened a cursor; nil where nobody is held to rights.
     func account(of id: Int64) -> Account? { cursors[id]?.owner?.account }
+
+    /// - Throws: MongoDB's codes when a `getMore` is not in the session and the transaction that opened its cursor.
+    func requireOrigin(of id: Int64, for command: ClientCommand) throws(QueryError) {
+        let owner = cursors[id]?.owner
+        func require<Place: Equatable>(
+            _ what: String, opened: Place?, asked: Place?, codes: (outside: Int32, missing: Int32, other: Int32)
+        ) throws(QueryError) {
+            guard opened != asked else { return }
+            let (code, origin) =
+                opened == nil ? (codes.outside, "no") : asked == nil ? (codes.missing, "a") : (codes.other, "another")
+            throw QueryError(
+                ErrorCode(code), "cursor id \(id) was opened in \(origin) \(what), and goes on only as it was opened")
+        }
+        try require(
+            "session", opened: owner?.session.flatMap(Self.key), asked: command.sessionID, codes: (50736, 50737, 50738))
+        try require(
+            "transaction", opened: owner?.transaction, asked: command.transactionNumber, codes: (50739, 50740, 50741))
+    }
 
     /// Takes in that a cursor gave out a batch.
     mutating func noteBatch(of id: Int64, documents: Int, wallMilliseconds: Int64) {

@@ -29,6 +29,7 @@ extension Router {
                 .unauthorized,
                 "Requested getMore on namespace '\(namespace)', but cursor belongs to a different namespace")
         }
+        try cursors.requireOrigin(of: id, for: command)
         let batchSize = try command.body.count("batchSize").flatMap { $0 == 0 ? nil : Int(clamping: $0) }
         guard !cursor.isBusy else {
             throw QueryError(.cursorInUse, "cursor id \(id) is already in use")
@@ -43,17 +44,25 @@ extension Router {
             throw QueryError(
                 .badValue, "cannot set maxTimeMS on getMore command for a non-awaitData cursor")
         }
+        var context = command.context
+        let end = cursor.nanosecondsLeft.map { min(clock.nanoseconds + $0, context.limit ?? .max) }
+        if let end { (context.deadline, context.limit) = (end, end) }
         cursor.isBusy = true
         defer {
             cursor.isBusy = false
             cursor.usedAt = clock.nanoseconds
+            cursor.nanosecondsLeft = end.map { $0 - min($0, cursor.usedAt) }
         }
         let batch: [Document]
         do throws(QueryError) {
-            batch = try await cursor.nextBatch(batchSize, command.context)
+            if cursor.nanosecondsLeft == 0 { throw QueryError(.maxTimeMSExpired, "operation exceeded time limit") }
+            batch = try await cursor.nextBatch(batchSize, context)
         } catch {
             _ = cursors.remove(id)
             closeAtGroups(cursor)
+            if error.code == .hostUnreachable, end != nil {
+                throw QueryError(.maxTimeMSExpired, "operation exceeded time limit: \(error.message)")
+            }
             guard cursor.changes != nil, Self.isResumable(error.code) else { throw error }
             return Self.errorReply(error).appending("errorLabels", ["ResumableChangeStreamError"])
         }

@@ -144,6 +144,10 @@ final class RouterCursor {
 
     /// In which a pipeline was begun. What it joins later is read there too.
     var transaction: RouterTransaction?
+    /// At which a pipeline outside any transaction reads its own collection and those that it joins.
+    var snapshot: RouterTransaction?
+    /// What is left of its command's `maxTimeMS`. The time in which it waits for its client does not count.
+    var nanosecondsLeft: UInt64?
 
     /// The cursors that are still open at groups.
     var openStreams: [CursorStream] {
@@ -238,6 +242,10 @@ final class RouterCursor {
     private func answer(
         _ question: MergeExecution.Question, _ context: CommandContext
     ) async throws(QueryError) -> MergeExecution.Input {
+        // A pipeline that began without a collection has none yet.
+        if snapshot == nil { snapshot = try await router.snapshotForJoins(context) }
+        var context = context
+        if let snapshot { context.transaction = snapshot }
         guard question.takesPieces else {
             let documents = try await router.documents(
                 for: question, in: database, depth: depth + 1, context)
@@ -522,6 +530,7 @@ extension Router {
                 throw error
             }
             cursor.usedAt = clock.nanoseconds
+            if !cursor.awaitsData { cursor.nanosecondsLeft = context.limit.map { $0 - min($0, cursor.usedAt) } }
             cursors.insert(cursor)
             id = cursor.id
             // Nobody else knows it yet.

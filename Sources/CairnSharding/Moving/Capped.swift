@@ -13,7 +13,7 @@ extension Router {
                 .missingRequiredField,
                 "BSON field 'cloneCollectionAsCapped.toCollection' is missing but a required field")
         }
-        let target = try Namespace(database: command.database, collection: name)
+        let target = try command.reach(Namespace(database: command.database, collection: name))
         try refuseCatalogWrite(target)
         let size = try cappedSize(command)
         guard try await collection(source, fresh: true, command.context) != nil else {

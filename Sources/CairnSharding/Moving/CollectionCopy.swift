@@ -75,8 +75,6 @@ extension Router {
 
 /// One try to replace a collection by its copy.
 private final class CollectionCopying {
-    /// For how long clients may try writes again that the groups of the original have carried out.
-    private static let retriesMilliseconds: Int64 = 30 * 60_000
     /// For how long a collection stays that was spread: routers close cursors that nobody asked for so long
     /// (``RouterOptions/cursorIdleNanoseconds``).
     private static let cursorsMilliseconds: Int64 = 11 * 60_000
@@ -151,7 +149,7 @@ private final class CollectionCopying {
         renamed.epoch += 1
         renamed.isCopy = false
         renamed.readableSince = readableSince
-        renamed.retriesUntil = now + Self.retriesMilliseconds
+        renamed.retriesUntil = now + FormerHomes.retriesMilliseconds
         if shape.keepsIdentity { renamed.uuid = source.uuid }
         let outcome = try await router.exchange(
             original, for: renamed, from: temporary, keepingOld: shape.isSpread ? Self.cursorsMilliseconds : 0,

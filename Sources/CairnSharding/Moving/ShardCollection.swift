@@ -8,7 +8,7 @@ extension Router {
         guard let name = try command.body.string(command.name) else {
             throw QueryError(.invalidNamespace, "collection name has invalid type")
         }
-        let namespace = try Namespace(parsing: name)
+        let namespace = try command.reach(Namespace(parsing: name))
         try refuseCatalogWrite(namespace)
         try checkShardKey(command.body)
         while try await collection(namespace, fresh: true, command.context) == nil {
@@ -17,11 +17,14 @@ extension Router {
         try await replaceByCopy(namespace, for: command.context) { (current) throws(QueryError) in
             guard current.groups.count == 1, layout.dataGroups.count > 1 else { return nil }
             guard current.canBeSpread else {
+                let reason =
+                    current.options["collation"] != nil
+                    ? "only one group can keep its _ids unique under its collation"
+                    : "it has a unique index without _id or with a collation, which only one group can keep"
                 throw QueryError(
                     .invalidOptions,
                     current.cappedLimits != nil
-                        ? "can't shard a capped collection"
-                        : "can't shard \(namespace): it has a unique index without _id, which only one group can keep")
+                        ? "can't shard a capped collection" : "can't shard \(namespace): \(reason)")
             }
             return CopyShape(
                 options: current.options.removing("placement"), indexes: current.indexes, keepsIdentity: true,

@@ -9,11 +9,12 @@ import CairnQuery
 extension Router {
     func aggregate(_ command: ClientCommand) async throws(QueryError) -> Document {
         if command.body.flag("explain") == true {
-            return try await explain(
-                ClientCommand(
-                    name: "explain", database: command.database,
-                    body: ["explain": .document(command.body.removing("explain")), "verbosity": "queryPlanner"],
-                    command.context))
+            var explaining = ClientCommand(
+                name: "explain", database: command.database,
+                body: ["explain": .document(command.body.removing("explain")), "verbosity": "queryPlanner"],
+                command.context)
+            explaining.clearance = command.clearance
+            return try await explain(explaining)
         }
         let context = command.context
         guard let stages = try command.body.list("pipeline")?.documents(of: "pipeline") else {
@@ -33,8 +34,12 @@ extension Router {
             batchSize: try cursorOptions.count("batchSize"), collation: given,
             allowsDiskUse: command.body.flag("allowDiskUse") ?? true)
         let collation = try given.flatMap { (given) throws(QueryError) in try Collation.parse(given) }
-        if StreamOptions.isStream(stages) { return try await watch(command, arguments, collation) }
+        if StreamOptions.isStream(stages) {
+            if command.body[command.name]?.asString != nil { _ = try namespace(of: command) }
+            return try await watch(command, arguments, collation)
+        }
         let pipeline = try await parse(arguments, collation, context)
+        try command.reach(pipeline)
         if context.clientsTransaction != nil, pipeline.output != nil || pipeline.report != nil {
             let stage = (pipeline.output == nil ? stages.first : stages.last)?.first?.name.string ?? ""
             throw QueryError(.operationNotSupportedInTransaction, "\(stage) cannot be used in a transaction")
@@ -50,6 +55,8 @@ extension Router {
         let cursor: RouterCursor
         if case .string(let name)? = command.body[command.name] {
             let namespace = try Namespace(database: command.database, collection: name.string)
+            // The sessions of the cluster are no documents of the collection that `$listSessions` is given on.
+            if case .sessions? = pipeline.report {} else { try command.reach(namespace) }
             if !pipeline.startsWithDocuments, let view = try await view(namespace, context) {
                 guard pipeline.report == nil else {
                     throw QueryError(
@@ -125,6 +132,11 @@ extension Router {
         // A long pipeline is far larger parsed than it was sent, and groups may work for long. So it is given up
         // before they are asked, and parsed again should they have to be asked again.
         var parsed: Pipeline? = consume pipeline
+        if needsCollection, let made = try await madeDocuments(of: namespace, context), let whole = parsed.take() {
+            return try cursor(
+                over: made, namespace: (name ?? namespace).description,
+                executor: whole.isEmpty ? nil : MergeExecution(whole), database: namespace.database)
+        }
         if needsCollection {
             let cursor = try await withOwners(of: namespace, context) {
                 (descriptor, isRepeated) async throws(QueryError) in
@@ -132,9 +144,11 @@ extension Router {
                 if collation != given { parsed = nil }
                 let plan = try await plan(
                     parsed.take(), arguments, descriptor, collation, isRepeated: isRepeated, context)
-                let (streams, isJoint) = try await open(plan.read, context)
-                return try merge(
+                let (streams, isJoint, snapshot) = try await open(plan.read, context)
+                let cursor = try merge(
                     streams, plan.split, plan.merging, descriptor, isWhole: plan.isWhole || isJoint, name ?? namespace)
+                cursor.snapshot = snapshot
+                return cursor
             }
             if let cursor { return cursor }
         }
@@ -168,6 +182,7 @@ extension Router {
             arguments.groupBody(isWhole ? arguments.stages : split.shard, isWhole: isWhole, joining: joined ?? [])
         }
         read.byteCount = arguments.byteCount
+        read.isJoinedByRouter = !isWhole && pipeline.needsForeignDocuments
         if !isRepeated, groups.count > 1 {
             read.jointRequest = jointRequest(pipeline, arguments, on: groups, of: descriptor)
         }

@@ -17,10 +17,17 @@ extension Router {
                 .failedToParse,
                 "verbosity string must be one of {'queryPlanner', 'executionStats', 'allPlansExecution'}")
         }
-        let namespace = try Namespace(database: command.database, collection: collectionName.string)
+        let namespace = try command.reach(Namespace(database: command.database, collection: collectionName.string))
         if let view = try await view(namespace, command.context) {
             guard namespace.collection != ResolvedView.systemViews else {
                 throw QueryError(.commandNotSupported, "explain of \(namespace) is not supported")
+            }
+            if command.clearance != nil, name == "aggregate" {
+                // Behind the view's own stages the client's could not be told from them.
+                let stages = try inner.list("pipeline")?.documents(of: "pipeline") ?? []
+                let explained = ClientCommand(name: name, database: command.database, body: inner, command.context)
+                let arguments = AggregateArguments(stages: stages, variables: try await variables(of: explained))
+                try command.reach(await parse(arguments, nil, command.context))
             }
             return try await explain(inner, over: view, verbosity: verbosity, command.context)
         }
@@ -42,6 +49,7 @@ extension Router {
             let stages = try inner.list("pipeline")?.documents(of: "pipeline") ?? []
             let arguments = AggregateArguments(stages: stages, variables: variables)
             let pipeline = try await parse(arguments, nil, command.context)
+            try command.reach(pipeline)
             guard pipeline.report == nil else {
                 throw QueryError(.commandNotSupported, "explain of a pipeline that reads no documents is not supported")
             }

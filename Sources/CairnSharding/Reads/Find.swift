@@ -5,8 +5,7 @@ import CairnQuery
 ///
 /// With one group to ask, the group does everything and the router passes its batches on. With several, each sorts its
 /// share and gives at most skip + limit documents; the router merges, skips, limits and, when the order needs fields
-/// that the projection leaves out, projects. Without an order it merges them by `_id`. All groups read at one version
-/// (``RouterOptions/scansReadOneVersion``).
+/// that the projection leaves out, projects. Without an order it merges them by `_id`. All groups read at one version.
 extension Router {
     func find(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try namespace(of: command)
@@ -86,7 +85,7 @@ extension Router {
                 count: count,
                 needed: query.skip + query.limit, order: order)
         }
-        let (streams, isJoint) = try await open(read, context)
+        let (streams, isJoint, _) = try await open(read, context)
         let id = cursors.newID(random: random)
         guard isMerged, !isJoint else {
             return try RouterCursor(id: id, namespace: namespace.description, router: self, streams: streams)

@@ -21,6 +21,8 @@ struct GroupRead {
     var share: Share?
     /// About how long the query is.
     var byteCount = 0
+    /// Whether the router joins other collections with what the chunks give, so that all need one snapshot.
+    var isJoinedByRouter = false
 
     init(
         _ operation: GroupOperation, on targets: Targets, of descriptor: CollectionDescriptor,
@@ -36,15 +38,21 @@ struct GroupRead {
 extension Router {
     /// Starts a read on its chunks, by the cheapest way that leads to an answer of one moment.
     ///
-    /// - Returns: the streams, and whether the only one has the whole result of a joint read.
+    /// - Returns: the streams, whether the only one has the whole result of a joint read, and the snapshot that was
+    ///   taken for the router's joins.
     func open(
         _ read: GroupRead, _ context: CommandContext
-    ) async throws(QueryError) -> (streams: [CursorStream], isJoint: Bool) {
+    ) async throws(QueryError) -> (streams: [CursorStream], isJoint: Bool, snapshot: RouterTransaction?) {
         let facts = ReadRoute.Read(
             collection: read.descriptor.id, chunkCount: read.targets.chunks.count, jointRequest: read.jointRequest,
             hasShare: read.share != nil, hasVersion: context.readVersion != nil || context.transaction != nil)
         var route = ReadRoute(facts, in: readSurroundings, now: clock.nanoseconds, &readMemory, random: random)
+        var (context, snapshot) = (context, RouterTransaction?.none)
         while true {
+            if case .each = route.way, read.isJoinedByRouter, let taken = try await snapshotForJoins(context) {
+                (context.transaction, snapshot) = (taken, taken)
+                route.readAtGivenVersion()
+            }
             let way = route.way
             let (streams, outcome) =
                 switch way {
@@ -54,17 +62,15 @@ extension Router {
                 }
             route.note(outcome, now: clock.nanoseconds, &readMemory)
             if outcome == .answered {
-                if case .joint = way { return (streams, true) }
-                return (streams, false)
+                if case .joint = way { return (streams, true, nil) }
+                return (streams, false, snapshot)
             }
             close(streams)
         }
     }
 
     var readSurroundings: ReadRoute.Surroundings {
-        ReadRoute.Surroundings(
-            layout: layout, ownNode: caller.ownNode, readsJointly: options.readsJointly,
-            readsOneVersion: options.scansReadOneVersion)
+        ReadRoute.Surroundings(layout: layout, ownNode: caller.ownNode, readsJointly: options.readsJointly)
     }
 
     private func close(_ streams: [CursorStream]) {
@@ -84,8 +90,7 @@ extension Router {
             return body.document
         }
         let agreed =
-            moment == .agreed
-            ? try await agreedVersions(of: read.targets.groups, for: read.descriptor.id, context) : nil
+            moment == .agreed ? try await oneMoment(of: read.targets.groups, for: read.descriptor.id, context) : nil
         for place in questions.indices { questions[place].request.readVersion = agreed?[place] ?? context.readVersion }
         let answers = await caller.askNoting(questions, context)
         var streams: [CursorStream] = []
@@ -117,15 +122,49 @@ extension Router {
         }
     }
 
-    /// For each group the version to read it at, once all have promised one.
+    /// How often groups that cannot agree on a version are asked whether they stand still.
+    private static let stillnessRoundsMax = 8
+
+    /// For each group the version to read it at, so that all are read at one moment.
+    ///
+    /// - Throws: code 246 when there is none to be had.
+    private func oneMoment(
+        of groups: [GroupID], for collection: CollectionID, _ context: CommandContext
+    ) async throws(QueryError) -> [Version] {
+        let promised = try await promises(of: groups, for: collection, context)
+        if let version = ReadVersions.agreed(from: promised) { return promised.map { _ in version } }
+        var questions = groups.map { Question($0, GroupRequest(.stagedHorizon, collection: .system)) }
+        for place in questions.indices { questions[place].request.time = time }
+        var last: [AppliedState] = []
+        for _ in 0..<Self.stillnessRoundsMax {
+            let states = try await caller.ask(questions, context).replies().map(AppliedState.init)
+            if let versions = ReadVersions.unchanged(from: last, to: states) { return versions }
+            last = states
+        }
+        let (first, lowest) = (promised.indices.max { promised[$0] < promised[$1] } ?? 0, promised.min() ?? .zero)
+        let seconds = (VersionClock.milliseconds(of: promised[first]) - VersionClock.milliseconds(of: lowest)) / 1_000
+        throw QueryError(
+            .snapshotUnavailable,
+            "the versions of group \(groups[first].rawValue) are \(seconds) s ahead of another's, so the two cannot be "
+                + "read at one moment while they are written to: set the nodes' clocks right, and try again when that "
+                + "time has come or the writes pause")
+    }
+
+    /// For each group a version above all that it has acknowledged: the same for all, where they can agree.
     func agreedVersions(of groups: [GroupID], for collection: CollectionID, _ context: CommandContext)
         async throws(QueryError) -> [Version]
     {
+        let promised = try await promises(of: groups, for: collection, context)
+        return ReadVersions.agreed(from: promised).map { version in promised.map { _ in version } } ?? promised
+    }
+
+    private func promises(
+        of groups: [GroupID], for collection: CollectionID, _ context: CommandContext
+    ) async throws(QueryError) -> [Version] {
         let questions = groups.map { Question($0, GroupRequest(.promiseReadVersion, collection: collection)) }
-        let promised = try await caller.ask(questions, context).replies().map { (reply) throws(QueryError) in
+        return try await caller.ask(questions, context).replies().map { (reply) throws(QueryError) in
             try PromiseReply(reply.body).promised()
         }
-        return ReadVersions.agreed(from: promised, wallMilliseconds: clock.wallMilliseconds)
     }
 
     // MARK: - One node

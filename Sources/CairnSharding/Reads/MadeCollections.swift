@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnQuery
+import CairnSecurity
 
 /// Collections that clients can read like any other and nobody can write: their documents are made when they are asked
 /// for, from the catalog, the layout, or what the node knows.
@@ -7,14 +8,51 @@ import CairnQuery
 /// - `config.shards`, `config.databases`, `config.collections`, `config.chunks`, `config.version`:
 ///   the cluster in the shape of MongoDB's catalog. A data group takes a shard's place.
 /// - `system.profile` of every database: what the profiler of this node wrote down.
+/// - `admin.system.users`, `admin.system.roles`, `admin.system.version`: the directory, as MongoDB stores it.
+/// - `config.system.sessions`: the sessions of this node.
 extension Router {
     static let systemProfile = "system.profile"
+
+    static func showsUsers(_ namespace: Namespace) -> Bool {
+        namespace.database == "admin" && ["system.users", "system.roles"].contains(namespace.collection)
+    }
+
+    /// Refuses the collections in which MongoDB keeps what Cairn has in another form. To find them empty would tell a
+    /// client that nothing has happened.
+    ///
+    /// - Throws: code 115.
+    static func refuseAbsent(_ namespace: Namespace) throws(QueryError) {
+        let instead: String
+        switch (namespace.database, namespace.collection) {
+        case ("local", "oplog.rs"), ("config", "system.preimages"):
+            instead = "follow changes with a change stream (watch, or $changeStream)"
+        case ("local", "system.replset"): instead = "config.shards has the groups and their nodes"
+        case ("local", "startup_log"): instead = "getLog has the node's log"
+        case ("config", "transactions"): instead = "$currentOp lists the open transactions"
+        default: return
+        }
+        throw QueryError(.commandNotSupported, "Cairn has no \(namespace): \(instead)")
+    }
 
     /// The documents of such a collection; nil when it is a collection like others.
     func madeDocuments(of namespace: Namespace, _ context: CommandContext) async throws(QueryError) -> [Document]? {
         if namespace.collection == Router.systemProfile { return reports?.profile(of: namespace.database) }
+        try Router.refuseAbsent(namespace)
+        if Router.showsUsers(namespace) {
+            let kind: Name.Kind = namespace.collection == "system.users" ? .user : .role
+            let directory = try await read(
+                Directory(), patience: options.commandNanoseconds, deadline: context.deadline
+            ).0
+            return try await apart(context) { () throws(QueryError) in try DirectoryQuery.stored(kind, in: directory) }
+        }
+        if namespace.database == "admin", namespace.collection == "system.version" {
+            return [
+                ["_id": "featureCompatibilityVersion", "version": "8.0"], ["_id": "authSchema", "currentVersion": 5],
+            ]
+        }
         guard namespace.database == "config" else { return nil }
         switch namespace.collection {
+        case "system.sessions": return await reports?.sessions()
         case "version": return [["_id": 1, "clusterId": reports.map { .objectID($0.clusterID) } ?? .null]]
         case "chunks":
             let entries = try await clientsEntries(context)
@@ -69,6 +107,13 @@ extension Router {
                 "shard": .text("\(chunk.group)"), "lastmod": .timestamp(Timestamp(rawValue: descriptor.epoch << 32)),
             ]
         }
+    }
+
+    /// The full names of all collections and views.
+    package func collectionNames(patience: UInt64) async throws(QueryError) -> Set<String> {
+        let entries = try await catalogEntries(
+            CatalogSelection(), CommandContext(deadline: clock.nanoseconds + patience))
+        return try await apartIfMany(entries.count) { Set(entries.filter(\.isClients).map(\.descriptor.namespace)) }
     }
 
     private func clientsEntries(_ context: CommandContext) async throws(QueryError) -> [CatalogEntry] {

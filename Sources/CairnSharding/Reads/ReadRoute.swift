@@ -28,12 +28,11 @@ struct ReadRoute {
         var layout: ClusterLayout
         var ownNode: NodeID?
         var readsJointly = true
-        var readsOneVersion = true
     }
 
     /// How the chunks come to be read at one version; see `ReadVersions`.
     enum Moment: Equatable {
-        /// They need not: there is one, or the router's options say so.
+        /// They need not: there is only one.
         case newest
         /// The command has named the version.
         case given
@@ -60,14 +59,12 @@ struct ReadRoute {
         case sharesTooSmall
     }
 
-    private let read: Read
-    private let readsOneVersion: Bool
+    private var read: Read
     private(set) var way = Way.each(.newest, isShare: false)
 
     /// - Parameter now: by the monotonic clock.
     init(_ read: Read, in surroundings: Surroundings, now: UInt64, _ memory: inout ReadMemory, random: () -> UInt64) {
         self.read = read
-        readsOneVersion = surroundings.readsOneVersion
         if !read.hasVersion, let request = read.jointRequest,
             let node = Self.jointNode(for: request, in: surroundings, now: now, &memory, random: random)
         {
@@ -111,9 +108,15 @@ struct ReadRoute {
         }
     }
 
+    /// Takes in that the command has come by a version since it began.
+    mutating func readAtGivenVersion() {
+        read.hasVersion = true
+        way = .each(.given, isShare: read.hasShare)
+    }
+
     private func firstMoment(_ memory: inout ReadMemory) -> Moment {
         if read.hasVersion { return .given }
-        guard read.chunkCount > 1, readsOneVersion else { return .newest }
+        guard read.chunkCount > 1 else { return .newest }
         return memory.settled.mayTry(read.collection) ? .settled : .agreed
     }
 }

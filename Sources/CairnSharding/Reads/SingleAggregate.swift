@@ -12,6 +12,7 @@ extension Router {
             let plain = PlainPipeline(command.body),
             let (namespace, descriptor) = collection(plain.collection, ofSimple: command),
             let owner = descriptor.soleOwner,
+            plain.joined.allSatisfy({ command.mayReach(Namespace(trusted: command.database, $0)) }),
             let joined = joinedDescriptors(plain.joined, command.database),
             joined.allSatisfy({ $0.groups == descriptor.groups })
         else { return false }

@@ -103,6 +103,11 @@ extension Router {
         arguments.stages = view.pipeline + arguments.stages
         arguments.collation = view.collation
         arguments.variables = Self.adding(rolesOf: context.account, to: arguments.variables)
+        if arguments.variables?["CLUSTER_TIME"] == nil,
+            view.pipeline.contains(where: { $0.mentions(Document.clusterTimeVariable) })
+        {
+            arguments.variables = Self.adding(try await clusterTime(context), to: arguments.variables)
+        }
         let pipeline = try await parse(arguments, try Collation.parse(view.collation), context)
         guard view.collection.collection != ResolvedView.systemViews else {
             return try cursor(

@@ -7,7 +7,7 @@ extension Router {
         guard let name = try command.body.string(command.name) else {
             throw QueryError(.invalidNamespace, "collection name has invalid type")
         }
-        let namespace = try Namespace(parsing: name)
+        let namespace = try command.reach(Namespace(parsing: name))
         let began = clock.nanoseconds
         var size: Int64 = 0
         var count: Int64 = 0

@@ -31,7 +31,7 @@ final class Change: Sendable {
             (self.namespace, self.uuid) = (namespace, uuid?.compacted())
             let (database, collection) = (namespace.database, namespace.collection)
             names = collection.isEmpty ? ["db": .text(database)] : ["db": .text(database), "coll": .text(collection)]
-            let isInternal = StreamOptions.internalDatabases.contains(database) || collection.hasPrefix("system.")
+            let isInternal = StreamOptions.internalDatabases.contains(database) || collection.isBelow("system")
             scopes = isInternal ? [] : WatchScope(collection.isEmpty ? database : namespace.description).withWider
         }
 

@@ -15,6 +15,7 @@ final class ChangeFeed {
         var records: Deque<(position: ChangePosition, record: ChangeRecord)> = []
         /// Whether it is asked to resolve a version, and whether it is asked to say when it has more.
         var (isAsked, isAwaited) = (false, false)
+        var failure: QueryError?
 
         init(_ group: GroupID, after position: ChangePosition) { (self.group, read) = (group, position) }
     }
@@ -45,7 +46,6 @@ final class ChangeFeed {
 
     /// All up to here was given out.
     private(set) var position: ChangePosition
-    private(set) var failure: QueryError?
     /// Called when ``take()`` may get further, never from within a call of the feed's.
     var onProgress: () -> Void = {}
     /// Is shown each new entry of the catalog, and says which groups have to be read from there on.
@@ -63,6 +63,13 @@ final class ChangeFeed {
             milliseconds: milliseconds - min(milliseconds, CatalogEvents.lookBackMilliseconds))
         sources = [Source(.meta, after: ChangePosition(after: earlier))] + groups.map { Source($0, after: position) }
     }
+
+    /// The groups that it cannot read. It gets no further until it is turned away from them.
+    var failures: [(group: GroupID, error: QueryError)] {
+        sources.compactMap { source in source.failure.map { (source.group, $0) } }
+    }
+
+    var failure: QueryError? { failures.first?.error }
 
     /// Goes on with other groups and scopes. What has come and was not given out is asked for again.
     func turn(to groups: [GroupID], scopes: [WatchScope]?) {
@@ -105,7 +112,7 @@ final class ChangeFeed {
                 try receive(result.reply(), from: source, resolving: target)
             } catch {
                 // The next question finds out whether the group is gone.
-                if target != nil || error.code != .hostUnreachable { failure = failure ?? error }
+                if target != nil || error.code != .hostUnreachable { source.failure = source.failure ?? error }
             }
             notify()
         }

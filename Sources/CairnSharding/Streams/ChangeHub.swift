@@ -9,6 +9,8 @@ final class Audience {
     var groups: Set<GroupID> = []
     /// ``changes`` has all after this position; nil until the groups are known.
     var since: ChangePosition?
+    /// After this position no other groups than ``groups`` have had its documents.
+    fileprivate var begun: ChangePosition?
     /// No group has begun its recording later. One that says so has ended it in between.
     var recordedSince: Version
     fileprivate(set) var changes: Deque<Change> = []
@@ -99,6 +101,7 @@ final class ChangeHub {
         guard audience.since == nil, audience.failure == nil else { return }
         audience.groups.formUnion(groups)
         audience.since = max(position, ChangePosition(after: caller.time))
+        audience.begun = audience.since
         turn()
     }
 
@@ -161,10 +164,13 @@ final class ChangeHub {
 
     private func publish() {
         guard let feed else { return }
-        if let failure = feed.failure {
-            let all = audiences.values.sorted { $0.scope.name.lexicographicallyPrecedes($1.scope.name) }
-            for audience in all { end(audience, because: failure) }
-            return
+        if feed.failure != nil {
+            let failures = feed.failures
+            for audience in audiences.values.sorted(by: { $0.scope.name.lexicographicallyPrecedes($1.scope.name) }) {
+                let own = failures.first { $0.group == .meta || audience.groups.contains($0.group) }
+                if let own { end(audience, because: own.error) }
+            }
+            return turn()
         }
         var touched: [Audience] = []
         for change in feed.take() {
@@ -219,8 +225,12 @@ final class ChangeHub {
             catchingUp.remove(at: resting).stopCatchingUp()
         }
         catchingUp.append(stream)
-        // Where a collection was at that time is not known, so all groups are asked.
-        return ChangeFeed(caller, clock, groups: groups, scopes: [stream.scope], after: position, waits: false)
+        // Where a collection was before its audience began is not known, so all groups are asked then.
+        let scope = stream.scope
+        let known = audiences[scope].flatMap { $0.begun.map { $0 <= position } == true ? $0.groups.sorted() : nil }
+        let feed = ChangeFeed(caller, clock, groups: known ?? groups, scopes: [scope], after: position, waits: false)
+        feed.groupsNeeded = { $0.scope == scope ? $0.groups.filter { $0 != Chunk.nobody } : [] }
+        return feed
     }
 
     func forget(_ stream: ChangeStream) { catchingUp.removeAll { $0 === stream } }

@@ -61,7 +61,7 @@ struct StreamOptions: Sendable {
             return (.cluster, whole)
         }
         try Namespace.check(database: database)
-        guard !internalDatabases.contains(database), collection?.hasPrefix("system.") != true else {
+        guard !internalDatabases.contains(database), collection?.isBelow("system") != true else {
             throw QueryError(.invalidNamespace, "$changeStream may not be opened on an internal database or collection")
         }
         guard let collection else { return (WatchScope(database), whole) }

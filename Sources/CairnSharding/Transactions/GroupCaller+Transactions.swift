@@ -39,7 +39,11 @@ extension GroupCaller {
     ) -> Bool {
         let used = transaction.state.collections[namespace] ?? descriptor.id
         guard transaction.state.created.isEmpty, used == descriptor.id else { return false }
-        return transaction.state.snapshot.map { $0 >= descriptor.readableSince } ?? hear(descriptor.readableSince)
+        let since = max(descriptor.readableSince, descriptor.createdAt)
+        guard transaction.state.snapshot.map({ $0 >= since }) ?? hear(since) else { return false }
+        // A group chooses no snapshot that is older than this router's time.
+        let snapshot = transaction.state.snapshot ?? time
+        return descriptor.chunks.allSatisfy { transaction.isCovered(descriptor.id, in: $0.group, by: snapshot) }
     }
 
     /// As ``start(_:_:completion:)``, within a transaction if there is one; see ``mayAskAtOnce(about:_:in:)``.
@@ -88,7 +92,14 @@ extension GroupCaller {
             if let used = question.descriptor {
                 transaction.state.collections[Namespace(trusted: used.database, used.name)] = used.id
             }
-        } catch { note(error, in: transaction) }
+        } catch {
+            // A group that goes by a newer descriptor holds nothing of the statement, and would refuse the commit.
+            if error.isStale, transaction.state.workspaces[question.group] == 0 {
+                transaction.state.workspaces[question.group] = nil
+                if transaction.state.workspaces.isEmpty { transaction.state.hasWrites = false }
+            }
+            note(error, in: transaction)
+        }
     }
 
     /// One group chooses the snapshot as it answers. Several have to agree on it first.
@@ -97,11 +108,18 @@ extension GroupCaller {
     ) async throws(QueryError) {
         let descriptor = questions[0].descriptor
         let since = descriptor?.readableSince ?? .zero
-        if transaction.state.snapshot == nil {
+        let places = questions.map { (group: $0.group, collection: $0.request.collection) }
+        let snapshotOrTime = transaction.state.snapshot ?? time
+        let uncovered = places.filter { !transaction.isCovered($0.collection, in: $0.group, by: snapshotOrTime) }
+        if let snapshot = transaction.state.snapshot {
+            guard uncovered.isEmpty else { throw try await refusal(of: snapshot, lacking: uncovered, context) }
+        } else {
             // A group chooses none that is older than this router's time.
-            if hear(since), questions.count == 1 { return }
-            transaction.state.snapshot = try await highestPromise(
-                of: questions.map { ($0.group, $0.request.collection) }, context)
+            if hear(since), questions.count == 1, uncovered.isEmpty { return }
+            let promised = try await highestPromise(of: places, context)
+            transaction.state.snapshot = promised
+            // A promise waits for the commits that are staged in its collection, and says nothing of the others.
+            for (group, collection) in uncovered { transaction.state.acknowledged?.confirm(collection, in: group) }
         }
         guard let snapshot = transaction.state.snapshot, snapshot < since else { return }
         let namespace = descriptor?.namespace ?? ""
@@ -112,6 +130,24 @@ extension GroupCaller {
             .badValue,
             "\(namespace) was spread, renamed or replaced at a time that is \(seconds) s ahead of this snapshot: set "
                 + "the nodes' clocks right, and try again when that time has come")
+    }
+
+    /// Why a snapshot cannot be used with groups that did not say in time what they had acknowledged, or are far ahead.
+    /// It waits for them, so that the next try can succeed.
+    private func refusal(
+        of snapshot: Version, lacking places: [(group: GroupID, collection: CollectionID)], _ context: CommandContext
+    ) async throws(QueryError) -> QueryError {
+        let (present, group) = (try await highestPromise(of: places, context), places[0].group.rawValue)
+        guard hear(present) else {
+            let ahead = max(present, snapshot).rawValue - snapshot.rawValue
+            return QueryError(
+                .badValue,
+                "the versions of group \(group) are \(VersionClock.milliseconds(of: Version(ahead)) / 1_000) s ahead of "
+                    + "this snapshot: set the nodes' clocks right, and try again when that time has come")
+        }
+        return QueryError(
+            .snapshotUnavailable,
+            "group \(group) did not answer when the snapshot was taken, which may lack its last writes; try again")
     }
 
     /// A version above all that these groups have written.

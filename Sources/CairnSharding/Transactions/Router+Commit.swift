@@ -13,13 +13,14 @@ extension Router {
         let context = CommandContext(deadline: clock.nanoseconds + (limit ?? options.commandNanoseconds))
         let isCommitted: Bool
         do throws(QueryError) {
-            if let transaction = try transaction(id) {
+            if let transaction = try transaction(id, of: command) {
                 if !isCommit, transaction.isOpen {
                     await abort(transaction, because: "its client has asked for that")
                     return Router.done
                 }
                 if isCommit { try await commit(transaction, context) }
                 guard case .committed = transaction.state.phase else { throw transaction.refusal }
+                if isCommit { return reply(Router.done, changedAt: transaction.state.committedAt) }
                 isCommitted = true
             } else {
                 // It was begun at another router. What has not been committed from there, never will be.
@@ -65,6 +66,10 @@ extension Router {
         let isCommitted: Bool
         if let decided = TransactionOutcome.decided(by: outcomes) {
             isCommitted = announce(decided, of: id, to: groups)
+            // One group commits in an entry, whose version is its answer's time.
+            if case .committed(let version) = decided {
+                transaction.state.committedAt = version ?? (try? results[0].get().time)
+            }
         } else {
             // An error does not say that an earlier try has staged nothing.
             isCommitted = try await settle(id, among: Set(groups), context)
@@ -92,7 +97,10 @@ extension Router {
             }
         }
         guard transaction.isOpen else { throw transaction.refusal }
-        guard !transaction.state.hasWrites else { return transaction.state.phase = .committing }
+        guard !transaction.state.hasWrites else {
+            if let session = transaction.session { openSessions.remove(session) }
+            return transaction.state.phase = .committing
+        }
         close(transaction, as: .committed)
         for group in transaction.participants { caller.tell(Question(.outcome, of: transaction.id, to: group)) }
     }

@@ -71,17 +71,76 @@ extension Router {
         if command.name == "getMore" || command.name == "killCursors" { return await carryOut(command, in: nil) }
         guard ["find", "aggregate", "distinct"].contains(command.name), command.body["tailable"]?.isTruthy != true
         else { throw QueryError(.invalidOptions, "read concern level snapshot is not supported for this command") }
-        let reading = RouterTransaction(readingAt: try await prepareSnapshot(for: ReadConcern(command.body)))
+        let named = try await prepareSnapshot(for: ReadConcern(command.body))
+        guard let specification = command.declaration?.specification else { return await carryOut(command, in: nil) }
+        let limits = try context(of: command, specification).timeAlone
+        let reading = try await beginReading(at: named, limits)
+        var command = command
+        command.deadline = limits.deadline
         var reply = await carryOut(command, in: reading)
         guard reply["ok"]?.isTruthy == true else { return reply }
         let now = VersionClock.version(milliseconds: UInt64(clamping: clock.wallMilliseconds))
         let snapshot = reading.state.snapshot ?? max(time, now)
         reading.state.snapshot = snapshot
+        if named == nil {
+            // A collection that is dropped from now on must be in the catalog at the snapshot, for the session's next
+            // reads. They cannot do without the catalog, and this one can.
+            let body = PromiseBody(atLeast: snapshot).document
+            _ = await caller.ask(
+                Question(.meta, GroupRequest(.promiseReadVersion, collection: .system, body: body)),
+                jointStep(of: limits))
+        }
         guard let cursor = reply["cursor"]?.asDocument else {
             return reply.appending("atClusterTime", .timestamp(Timestamp(snapshot)))
         }
         reply.set("cursor", .document(cursor.appending("atClusterTime", .timestamp(Timestamp(snapshot)))))
         return reply
+    }
+
+    /// A read of several collections at one version.
+    ///
+    /// - Parameter snapshot: nil for one that has all that is acknowledged by now.
+    func beginReading(
+        at snapshot: Version? = nil, _ context: CommandContext
+    ) async throws(QueryError) -> RouterTransaction {
+        let reading = RouterTransaction(readingAt: snapshot, began: clock.nanoseconds)
+        if snapshot == nil { reading.state.acknowledged = try await barrier.pass(context) }
+        snapshots.add(reading)
+        return reading
+    }
+
+    /// The snapshot for a pipeline that joins collections at the router; nil when its command has one.
+    func snapshotForJoins(_ context: CommandContext) async throws(QueryError) -> RouterTransaction? {
+        guard context.transaction == nil, context.readVersion == nil, await isAt(.transactions) else { return nil }
+        return try await beginReading(context)
+    }
+
+    /// Has all replicas keep the snapshots that are about to outlast the history.
+    func keepSnapshots() {
+        let versions = snapshots.due(now: clock.nanoseconds)
+        guard !versions.isEmpty, level >= .safeguards else { return }
+        let request = GroupRequest(.keepSnapshots, collection: .system, body: SnapshotsBody(versions).document)
+        let questions = layout.groups.flatMap { group in group.voters.map { Question(group.id, request, at: $0) } }
+        clock.forEachInTurns(questions, caller.tell)
+    }
+
+    /// Reads the catalog at a snapshot, which else is read as it is now.
+    ///
+    /// - Throws: code 246 when the name had a collection then.
+    func requireAbsent(
+        _ namespace: Namespace, in transaction: RouterTransaction, _ context: CommandContext
+    ) async throws(QueryError) {
+        guard !transaction.state.absent.contains(namespace) else { return }
+        let catalog = CatalogCollections.collections
+        let body = FindBody(filter: ["ns": .text(namespace.description)], first: 1).document
+        let request = GroupRequest(.find, collection: catalog.id, epoch: catalog.epoch, body: body)
+        let question = Question(.meta, request, catalog)
+        let answer = await caller.ask([question], marking: [0], as: transaction, context.timeAlone)
+        guard try answer[0].result.reply().documents.isEmpty else {
+            transaction.state.transientFailure = .snapshotUnavailable(namespace.description)
+            throw .snapshotUnavailable(namespace.description)
+        }
+        transaction.state.absent.insert(namespace)
     }
 
     /// The version from which a collection that gets a name now holds what the name stands for.

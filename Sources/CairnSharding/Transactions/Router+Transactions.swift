@@ -53,18 +53,48 @@ extension Router {
         return id
     }
 
+    /// A session is its id and its user.
+    ///
+    /// All routers have to work out the same, or a write that is tried again would act twice. So they keep to the way
+    /// of older releases until the cluster's level says that none is left, and a transaction keeps to the way it began.
+    /// A cluster has the first level only until its nodes have met.
+    func stamp(of command: ClientCommand, by owner: Account) -> SessionStamp? {
+        guard let number = command.session?.transactionNumber, let id = command.sessionID.map({ Array($0.data) }),
+            let mixed = SessionStamp(session: owner.mixedSession(id), transactionNumber: number)
+        else { return nil }
+        if (Level.recorded..<Level.safeguards).contains(level) { return mixed }
+        if let begun = transactions[mixed.session], begun.id == mixed, begun.isOwn(command) { return mixed }
+        return SessionStamp(session: owner.session(id), transactionNumber: number)
+    }
+
     /// The transaction of that number; nil when the router knows none so new.
     ///
-    /// - Throws: code 225 when its session has begun a later one.
-    func transaction(_ id: SessionStamp) throws(QueryError) -> RouterTransaction? {
-        guard let last = transactions[id.session], last.id.transactionNumber >= id.transactionNumber else { return nil }
-        guard last.id == id else {
+    /// - Throws: code 13 when the session is another user's, 225 when it has gone on to a later number.
+    func transaction(_ id: SessionStamp, of command: ClientCommand) throws(QueryError) -> RouterTransaction? {
+        guard let last = transactions[id.session] else { return nil }
+        guard last.isOwn(command) else { throw QueryError(.unauthorized, "the session is another user's") }
+        let newest = last.state.successor ?? last.id.transactionNumber
+        guard newest <= id.transactionNumber else {
             throw QueryError(
                 .transactionTooOld,
-                "txnNumber \(id.transactionNumber) is less than last txnNumber \(last.id.transactionNumber) seen in "
-                    + "the session")
+                "txnNumber \(id.transactionNumber) is less than last txnNumber \(newest) seen in the session")
         }
-        return last
+        return last.id == id ? last : nil
+    }
+
+    /// Aborts the open transaction of a session that has gone on to a retryable write.
+    ///
+    /// - Throws: code 225 when the write's number is older than the transaction's, 217 when it is the same.
+    func endTransaction(before write: ClientCommand) async throws(QueryError) {
+        guard !transactions.isEmpty, let id = write.session, let open = transactions[id.session], open.isOpen else {
+            return
+        }
+        guard try transaction(id, of: write) == nil else {
+            throw QueryError(
+                .incompleteTransactionHistory, "txnNumber \(id.transactionNumber) is that of an open transaction")
+        }
+        open.state.successor = id.transactionNumber
+        await abort(open, because: "its session has gone on to a later txnNumber")
     }
 
     static func unknown(_ id: SessionStamp) -> QueryError {
@@ -77,18 +107,25 @@ extension Router {
 
     private func runStatement(_ command: ClientCommand, of id: SessionStamp) async throws(QueryError) -> Document {
         let transaction =
-            command.body["startTransaction"] == nil ? try transaction(id) : try await begin(id, with: command)
+            command.body["startTransaction"] == nil
+            ? try transaction(id, of: command) : try await begin(id, with: command)
         guard let transaction else { throw Self.unknown(id) }
         try await takeTurn(of: transaction)
         defer { transaction.state.isBusy = false }
         guard transaction.isOpen else { throw transaction.refusal }
         var reply: Document
         do throws(QueryError) {
-            try Self.checkStatement(command)
+            let limits = try context(of: command, try Self.checkStatement(command)).timeAlone
+            if command.body["startTransaction"] != nil, transaction.state.snapshot == nil,
+                !options.defects.contains(.skipReadBarrier)
+            {
+                transaction.state.acknowledged = try await barrier.pass(limits)
+            }
             var statement = command
             // The number is the transaction's. Each write gets one of the router's, as if its client had given none.
             statement.session = nil
             statement.context.transaction = transaction
+            if limits.limit != nil { statement.deadline = limits.deadline }
             switch await runSingle(statement) {
             case .reply(let whole)?: reply = whole
             case .startOver(let again)?: reply = await carryOut(again, in: transaction)
@@ -98,10 +135,10 @@ extension Router {
                 transaction.state.cursors.append(cursor)
             }
             if !transaction.state.missing.isEmpty, reply["ok"]?.isTruthy == true, transaction.isOpen {
-                try await confirmMissing(in: transaction)
+                try await confirmMissing(in: transaction, limits)
             }
         } catch {
-            reply = Router.errorReply(error)
+            reply = Router.reply(to: command, failingWith: error, isRetryable: false)
         }
         let hasFailed =
             reply["ok"]?.isTruthy != true || reply["writeErrors"] != nil || reply["nErrors"]?.isTruthy == true
@@ -144,7 +181,7 @@ extension Router {
                     + "snapshot or linearizable")
         }
         let snapshot = try await prepareSnapshot(for: concern)
-        guard try transaction(id) == nil else {
+        guard try transaction(id, of: command) == nil else {
             throw QueryError(
                 .conflictingOperationInProgress,
                 "txnNumber \(id.transactionNumber) has begun a transaction in this session before")
@@ -158,17 +195,19 @@ extension Router {
             session: command.body["lsid"]?.asDocument?["id"]?.compacted().asBinary, account: command.account)
         transaction.state.snapshot = snapshot
         transactions[id.session] = transaction
+        if let session = transaction.session { openSessions.insert(session) }
         transactionCounts.started += 1
         if let former, former.isOpen { await abort(former, because: "its session has begun another") }
         return transaction
     }
 
-    private static func checkStatement(_ command: ClientCommand) throws(QueryError) {
+    private static func checkStatement(_ command: ClientCommand) throws(QueryError) -> CommandSpecification {
         func refusal(_ what: String) -> QueryError {
             QueryError(.operationNotSupportedInTransaction, "Cannot run \(what) in a multi-document transaction.")
         }
         let body = command.body
-        guard command.declaration?.specification.traits.contains(.transactional) == true else {
+        guard let specification = command.declaration?.specification, specification.traits.contains(.transactional)
+        else {
             throw refusal("'\(command.name)'")
         }
         if body["writeConcern"] != nil {
@@ -185,6 +224,7 @@ extension Router {
         if command.name == "create", body["viewOn"] != nil || body["capped"]?.isTruthy == true {
             throw refusal("'create' of a view or a capped collection")
         }
+        return specification
     }
 
     // MARK: - Collections
@@ -203,20 +243,12 @@ extension Router {
     /// catalog is read once more at the snapshot, and validates that read with a serializable commit.
     ///
     /// - Throws: code 246 when the snapshot has the collection.
-    private func confirmMissing(in transaction: RouterTransaction) async throws(QueryError) {
+    private func confirmMissing(in transaction: RouterTransaction, _ context: CommandContext) async throws(QueryError) {
         let missing = transaction.state.missing
         // The snapshot is left to a group that has data, which knows best how new it has to be.
         guard transaction.state.snapshot != nil || missing.count > Self.createdMax else { return }
         transaction.state.missing = []
-        let catalog = CatalogCollections.collections
-        for namespace in missing {
-            let body = FindBody(filter: ["ns": .text(namespace.description)], first: 1).document
-            let request = GroupRequest(.find, collection: catalog.id, epoch: catalog.epoch, body: body)
-            let answer = await caller.ask([Question(.meta, request, catalog)], marking: [0], as: transaction, ownStep)
-            if let entry = try answer[0].result.reply().documents.first, try CatalogEntry(entry).state != .dropping {
-                throw .snapshotUnavailable(namespace.description)
-            }
-        }
+        for namespace in missing { try await requireAbsent(namespace, in: transaction, context) }
     }
 
     // MARK: - Aborts
@@ -236,6 +268,7 @@ extension Router {
     /// Notes how a transaction has ended, and lets go of what the router has of it.
     func close(_ transaction: RouterTransaction, as phase: RouterTransaction.Phase) {
         let state = transaction.state
+        if transaction.isOpen, let session = transaction.session { openSessions.remove(session) }
         (transaction.state.phase, transaction.state.cursors, transaction.state.created) = (phase, [], [])
         if case .committed = phase { transactionCounts.committed += 1 } else { transactionCounts.aborted += 1 }
         if !state.cursors.isEmpty { closeAtGroups(state.cursors.compactMap { cursors.remove($0) }) }
@@ -311,9 +344,13 @@ extension Router {
                 "timeOpenMicros": .int64(Int64((clock.nanoseconds - transaction.began) / 1_000)),
                 "isCommitting": .bool(!transaction.isOpen),
             ]
+            let lsid: Document = [
+                "id": transaction.session.map { .binary($0) } ?? .null,
+                "uid": .binary(Binary(Name.digest(of: transaction.account?.name))),
+            ]
             let session: Document = [
                 "type": "idleSession", "host": .text(host), "desc": "transaction", "active": .bool(state.isBusy),
-                "lsid": ["id": transaction.session.map { .binary($0) } ?? .null], "transaction": .document(details),
+                "lsid": .document(lsid), "transaction": .document(details),
             ]
             return transaction.account.map { session.appending("effectiveUsers", [$0.name].value(.user)) } ?? session
         }
@@ -322,6 +359,9 @@ extension Router {
 
 extension ClientCommand {
     var isInTransaction: Bool { body["autocommit"] != nil || body["startTransaction"] != nil }
+
+    /// Nil outside a transaction, also for a retryable write.
+    var transactionNumber: Int64? { isInTransaction ? body["txnNumber"]?.int64Exactly : nil }
 
     /// Whether it reads at a snapshot, in a transaction or outside.
     var isIsolated: Bool { isInTransaction || body["readConcern"]?.asDocument?["level"] == "snapshot" }

@@ -17,6 +17,10 @@ final class RouterTransaction: @unchecked Sendable {
     struct State {
         var phase = Phase.open
         var snapshot: Version?
+        /// What the snapshot has to hold; nil when its client has named it.
+        var acknowledged: Acknowledged?
+        /// The version at which its writes took effect.
+        var committedAt: Version?
         /// The groups that may hold something of it, with their numbers for that; 0 until one has answered.
         var workspaces: [GroupID: UInt64] = [:]
         var hasWrites = false
@@ -24,6 +28,8 @@ final class RouterTransaction: @unchecked Sendable {
         var collections: [Namespace: CollectionID] = [:]
         /// Names that had no collection when it asked, until the catalog has said the same of its snapshot.
         var missing: [Namespace] = []
+        /// Names that had none at the snapshot.
+        var absent: Set<Namespace> = []
         /// Those that it has made. The catalog gets them with the commit.
         var created: [CollectionDescriptor] = []
         var cursors: [Int64] = []
@@ -31,6 +37,8 @@ final class RouterTransaction: @unchecked Sendable {
         var isBusy = false
         /// The first error of the command at hand after which the whole may be tried again.
         var transientFailure: QueryError?
+        /// The number of the retryable write that has ended it.
+        var successor: Int64?
     }
 
     let id: SessionStamp
@@ -51,8 +59,8 @@ final class RouterTransaction: @unchecked Sendable {
     }
 
     /// A read at one version; nil for one that the first groups choose.
-    convenience init(readingAt snapshot: Version?) {
-        self.init(TransactionMark.reading, isSerializable: false, began: 0, session: nil, account: nil)
+    convenience init(readingAt snapshot: Version?, began: UInt64) {
+        self.init(TransactionMark.reading, isSerializable: false, began: began, session: nil, account: nil)
         state.snapshot = snapshot
     }
 
@@ -61,8 +69,20 @@ final class RouterTransaction: @unchecked Sendable {
     var isOpen: Bool { if case .open = state.phase { true } else { false } }
     var participants: [GroupID] { state.workspaces.keys.sorted() }
 
+    /// Whether the command is of the user who began it, or both are of nobody who is held to rights.
+    func isOwn(_ command: ClientCommand) -> Bool {
+        guard let account, let other = command.account else { return account == nil && command.account == nil }
+        return account.isSameUser(as: other)
+    }
+
     func created(_ namespace: Namespace) -> CollectionDescriptor? {
         state.created.first { Namespace(trusted: $0.database, $0.name) == namespace }
+    }
+
+    /// Whether a read at `version` finds all that a group had acknowledged in a collection when this began.
+    func isCovered(_ collection: CollectionID, in group: GroupID, by version: Version) -> Bool {
+        guard let acknowledged = state.acknowledged else { return true }
+        return acknowledged.floor(of: collection, in: group).map { $0 <= version } ?? false
     }
 
     func mark(for group: GroupID) -> TransactionMark {

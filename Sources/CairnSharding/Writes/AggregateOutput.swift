@@ -10,8 +10,8 @@ import CairnQuery
 /// error leaves what was written before it.
 ///
 /// **`$out`** fills a collection of its own, `tmp.agg_out.…`, with the options and indexes of the target, and then
-/// gives it the target's name in one step of the catalog (``replaceCollection(_:over:since:for:)``). A reader sees the
-/// old documents until then and the new ones after; an error before that leaves the target as it was.
+/// gives it the target's name in one step of the catalog (``replaceCollection(_:numbered:over:since:for:)``). A reader
+/// sees the old documents until then and the new ones after; an error before that leaves the target as it was.
 extension Router {
     /// Runs a pipeline to its end and writes what it gives.
     func write(
@@ -133,12 +133,13 @@ private struct OutputWriter {
         }
         let name = "tmp.agg_out.\(String(router.random(), radix: 16))"
         let temporary = try Namespace(database: target.database, collection: name)
+        let canBeSpread = model?.canBeSpread ?? true
         guard
             let new = try await router.createCollection(
                 temporary, options: model?.options ?? Document(), indexes: model?.indexes ?? [],
-                placement: model?.placement ?? .spread,
-                chunks: model.flatMap { $0.groups.count > 1 ? router.spreadChunks : nil }, state: .filling,
-                context)
+                placement: canBeSpread ? model?.placement ?? .spread : .single,
+                chunks: model.flatMap { canBeSpread && $0.groups.count > 1 ? router.spreadChunks : nil },
+                state: .filling, context)
         else { throw QueryError(.namespaceExists, "Collection \(temporary) already exists.") }
         let lease = CatalogLease(router)
         lease.hold(CatalogEntry(new, state: .filling, since: 0))
@@ -147,7 +148,8 @@ private struct OutputWriter {
             try await rounds(of: cursor) { (results) async throws(QueryError) in
                 try await insert(results, into: temporary)
             }
-            try await router.replaceCollection(temporary, over: target, since: model, for: command)
+            // After a drop of its database, the insertions have made another that has only the rest.
+            try await router.replaceCollection(temporary, numbered: new.id, over: target, since: model, for: command)
             ImplicitCollections.note(target)
         } catch {
             // What cannot be dropped now is dropped by others, see `resumeCatalogWork`.

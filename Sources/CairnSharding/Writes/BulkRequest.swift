@@ -127,6 +127,7 @@ struct BulkRequest {
             guard operation.namespace < namespaces.count else {
                 throw QueryError(.badValue, "BulkWrite ops entry \(index) has an invalid nsInfo index.")
             }
+            try command.reach(namespaces[operation.namespace])
             if operation.isMulti, command.session != nil {
                 throw QueryError(
                     .invalidOptions,

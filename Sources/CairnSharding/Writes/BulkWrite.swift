@@ -94,13 +94,14 @@ private final class BulkWriter {
         let stamp = context.session ?? router.caller.takeSession()
         defer { if context.session == nil { router.caller.giveBack(stamp) } }
         var batch = try await router.insertBatch(
-            operations.map(\.statement), statementIDs: operations.map { request.statementIDs[$0.index] }, options)
+            operations.map(\.statement), statementIDs: operations.map { request.statementIDs[$0.index] },
+            of: context.session, options)
         batch.parts =
             request.isOrdered
             ? .one(request.part(of: operations[0])) : await router.insertionParts(for: batch.statementIDs)
         let writer = InsertWriter(
             router: router, namespace: request.namespaces[operations[0].namespace], batch: batch, stamp: stamp,
-            options: options, context)
+            mayBeRetry: context.session != nil, options: options, context)
         try await writer.run(ordered: request.isOrdered)
         counts.inserted += Int64(writer.stored)
         settle(operations, writer.errors.map { (operations[$0.index].index, $0.error) }) { _ in ["n": 1] }
@@ -112,8 +113,8 @@ private final class BulkWriter {
         let kind = operations[0].kind
         let writer = StatementWriter(
             router: router, operation: kind == .update ? .update : .delete,
-            namespace: request.namespaces[operations[0].namespace], stamp: stamp, variables: variables,
-            options: options, context)
+            namespace: request.namespaces[operations[0].namespace], stamp: stamp, mayBeRetry: context.session != nil,
+            variables: variables, options: options, context)
         var statements: [WriteStatement] = []
         for operation in operations {
             statements.append(

@@ -12,9 +12,8 @@ extension Router {
         let stamp = command.session ?? caller.takeSession()
         defer { if command.session == nil { caller.giveBack(stamp) } }
         let writer = StatementWriter(
-            router: self, operation: .delete, namespace: namespace, stamp: stamp, variables: variables,
-            options: WriteOptions(command.body),
-            command.context)
+            router: self, operation: .delete, namespace: namespace, stamp: stamp, mayBeRetry: command.session != nil,
+            variables: variables, options: WriteOptions(command.body), command.context)
         try await writer.run(statements, ordered: command.body.flag("ordered") ?? true)
         return try await reply(to: writer.outcome)
     }

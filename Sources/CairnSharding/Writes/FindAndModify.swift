@@ -40,8 +40,17 @@ extension Router {
             upsert: isUpsert ? update : nil, stamp: stamp, statementID: statementID)
         let asked = command.body
         var answer = FindAndModifyReply(matched: 0, isRemove: removes)
-        _ = try await withOwners(of: namespace, creates: isUpsert, context) {
+        let earlier = EarlierTries(self, namespace, stamp, mayBeRetry: command.session != nil)
+        func recall(_ present: CollectionDescriptor?) async throws(QueryError) -> Bool {
+            try await earlier.meet(present, context) { [(0, [statementID])] }
+            guard let result = earlier.take(statementID) else { return false }
+            answer = FindAndModifyReply(
+                matched: result.matched, isRemove: removes, upserted: result.upserted, image: earlier.image)
+            return true
+        }
+        let done: Void? = try await withOwners(of: namespace, creates: isUpsert, context) {
             (descriptor, isRepeated) async throws(QueryError) in
+            if try await recall(descriptor) { return }
             func ask(_ chunk: ChunkReference, _ body: Document, _ attempt: UInt64?) async throws(QueryError) {
                 let question = Question(.findAndModify, to: chunk, of: descriptor, body: body)
                 let result = await caller.ask(question.numbered(stamp, [statementID], attempt: attempt), context)
@@ -65,6 +74,7 @@ extension Router {
                 return answer.didMatch
             }
         }
+        if done == nil { _ = try await recall(nil) }
         return answer.document.appending("ok", 1.0)
     }
 }

@@ -29,22 +29,26 @@ extension Router {
         let ordered = command.body.flag("ordered") ?? true
         let options = WriteOptions(command.body)
         var batch = try await insertBatch(
-            documents, statementIDs: try Router.statementIDs(of: command, count: documents.count), options)
+            documents, statementIDs: try Router.statementIDs(of: command, count: documents.count), of: command.session,
+            options)
         batch.refusals.merge(command.unreadable) { $1 }
         batch.parts = await insertionParts(for: batch.statementIDs)
 
         let stamp = command.session ?? command.routersStamp ?? caller.takeSession()
         defer { if command.session == nil { caller.giveBack(stamp) } }
         let writer = InsertWriter(
-            router: self, namespace: namespace, batch: batch, stamp: stamp, options: options, context)
+            router: self, namespace: namespace, batch: batch, stamp: stamp,
+            mayBeRetry: command.session != nil || command.routersStamp != nil, options: options, context)
         try await writer.run(ordered: ordered)
         return try await reply(to: WriteOutcome(matched: Int64(writer.stored), errors: writer.errors))
     }
 
     /// The documents as the groups take them.
-    func insertBatch(_ documents: [Document], statementIDs: [Int32], _ options: WriteOptions) async throws(QueryError)
-        -> InsertBatch
-    {
+    ///
+    /// - Parameter session: the number that their client has given the write.
+    func insertBatch(
+        _ documents: [Document], statementIDs: [Int32], of session: SessionStamp?, _ options: WriteOptions
+    ) async throws(QueryError) -> InsertBatch {
         var documents = documents
         var batch = InsertBatch(statementIDs: statementIDs)
         var turnBegan = clock.nanoseconds
@@ -53,10 +57,11 @@ extension Router {
             if index & 127 == 127 || documents[index].byteCount > 8 << 10 { try await makeWay(since: &turnBegan) }
             let (given, stampsTime) = (documents[index], !options.keepsEmptyTimestamps)
             let inserted: InsertedDocument
+            func newID() -> ObjectID { makeObjectID(for: statementIDs[index], of: session) }
             if given.byteCount <= InsertedDocument.bytesAtOnce {
-                inserted = InsertedDocument(given, at: stampsTime ? insertionTime(of: index) : nil, id: makeObjectID())
+                inserted = InsertedDocument(given, at: stampsTime ? insertionTime(of: index) : nil, id: newID())
             } else {
-                let (time, id) = (stampsTime ? insertionTime(of: index) : nil, makeObjectID())
+                let (time, id) = (stampsTime ? insertionTime(of: index) : nil, newID())
                 inserted = try await apart(isBounded: true, .endless) { InsertedDocument(given, at: time, id: id) }
             }
             documents[index] = inserted.document
@@ -64,6 +69,19 @@ extension Router {
         }
         batch.documents = documents
         return batch
+    }
+
+    /// An `_id` for a document that has none. Each try of a numbered statement makes another one. In a spread
+    /// collection they all belong to the same group, whose record of the session tells a retry for what it is.
+    func makeObjectID(for statement: Int32, of session: SessionStamp?) -> ObjectID {
+        guard let session else { return makeObjectID() }
+        let chunks = spreadChunks
+        let number = session.sessionLow &+ UInt64(bitPattern: session.transactionNumber &+ Int64(statement))
+        let slots = chunks[Int(number % UInt64(chunks.count))].slots
+        while true {
+            let id = makeObjectID()
+            if slots.contains(HashSlot.slot(of: .objectID(id))) { return id }
+        }
     }
 
     /// What an empty timestamp becomes in the document at that place of a command.
@@ -118,13 +136,14 @@ final class InsertWriter {
     private let stamp: SessionStamp
     private let context: CommandContext
     private let options: WriteOptions
+    private let earlier: EarlierTries
     private var descriptor: CollectionDescriptor!
 
     private(set) var stored = 0
     private(set) var errors: [(index: Int, error: Document)] = []
 
     init(
-        router: Router, namespace: Namespace, batch: InsertBatch, stamp: SessionStamp,
+        router: Router, namespace: Namespace, batch: InsertBatch, stamp: SessionStamp, mayBeRetry: Bool,
         options: WriteOptions, _ context: CommandContext
     ) {
         self.router = router
@@ -133,6 +152,7 @@ final class InsertWriter {
         self.batch = batch
         self.stamp = stamp
         self.context = context
+        earlier = EarlierTries(router, namespace, stamp, mayBeRetry: mayBeRetry)
     }
 
     func run(ordered: Bool) async throws(QueryError) {
@@ -168,6 +188,7 @@ final class InsertWriter {
     /// The only document of a batch, which is what most inserts are: there is nothing to be divided among groups.
     private func sendOne(ordered: Bool) async throws(QueryError) {
         try await withOwners { () async throws(QueryError) in
+            guard !recall(0) else { return }
             let result = await router.caller.ask(question(owner(of: 0), [0], ordered: ordered), context)
             _ = try note(result.reply(), [0])
         }
@@ -304,8 +325,18 @@ final class InsertWriter {
         try await router.withOwners(of: namespace, known: descriptor, creates: true, context) {
             (present, _) async throws(QueryError) in
             descriptor = present
+            try await earlier.meet(present, context) {
+                EarlierTries.parts(of: batch.statementIDs.map { (part: batch.parts.part(of: $0), id: $0) })
+            }
             try await round()
         }
+    }
+
+    /// Counts a document if it was stored in a collection that had the name before.
+    private func recall(_ index: Int) -> Bool {
+        guard earlier.take(batch.statementIDs[index]) != nil else { return false }
+        stored += 1
+        return true
     }
 
     /// Sends documents to their groups, all groups at once, and notes what came of each.
@@ -313,6 +344,7 @@ final class InsertWriter {
         var pending = indexes
         var wasWhole = descriptor.soleOwner != nil
         try await withOwners { () async throws(QueryError) in
+            if !earlier.isEmpty { pending = pending.filter { !recall($0) } }
             // One group keeps the order by itself, several do not.
             if ordered, wasWhole, descriptor.soleOwner == nil { return try await sendInOrder(pending) }
             wasWhole = descriptor.soleOwner != nil

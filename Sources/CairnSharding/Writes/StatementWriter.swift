@@ -15,13 +15,15 @@ final class StatementWriter {
     /// Values, no expressions: the groups take them as they are.
     private let variables: Document?
     private let options: WriteOptions
+    private let earlier: EarlierTries
+    private var statements: [WriteStatement] = []
     private var descriptor: CollectionDescriptor?
     private var turnBegan: UInt64 = 0
 
     private(set) var outcome = WriteOutcome()
 
     init(
-        router: Router, operation: GroupOperation, namespace: Namespace, stamp: SessionStamp,
+        router: Router, operation: GroupOperation, namespace: Namespace, stamp: SessionStamp, mayBeRetry: Bool,
         variables: Document?, options: WriteOptions, _ context: CommandContext
     ) {
         self.router = router
@@ -31,6 +33,7 @@ final class StatementWriter {
         self.stamp = stamp
         self.variables = variables
         self.context = context
+        earlier = EarlierTries(router, namespace, stamp, mayBeRetry: mayBeRetry)
     }
 
     func run(_ statements: [WriteStatement], ordered: Bool) async throws(QueryError) {
@@ -38,6 +41,7 @@ final class StatementWriter {
         if statements.count > Int(GroupRequest.statementsOfPart) || statements.contains(where: \.isMulti) {
             context = context.unhurried
         }
+        self.statements = statements
         turnBegan = router.clock.nanoseconds
         try router.refuseCatalogWrite(namespace)
         descriptor = try await router.collection(namespace, context)
@@ -45,6 +49,7 @@ final class StatementWriter {
             descriptor = try await router.collectionForWriting(namespace, context)
         }
         if descriptor == nil {
+            try await meet(nil)
             try await checkAll(statements, ordered: ordered)
         } else if ordered {
             try await runInOrder(statements)
@@ -57,6 +62,7 @@ final class StatementWriter {
     private func checkAll(_ statements: [WriteStatement], ordered: Bool) async throws(QueryError) {
         for statement in statements where !ordered || outcome.errors.isEmpty {
             try await router.makeWay(since: &turnBegan)
+            if recall(statement) { continue }
             do throws(QueryError) {
                 try await router.hereOrApart(reading: statement.document.byteCount, context) {
                     [operation, variables] () throws(QueryError) in try Self.check(statement, of: operation, variables)
@@ -130,18 +136,58 @@ final class StatementWriter {
     }
 
     /// Does a round with the collection as ``descriptor`` has it, and again with a newer one while it is stale. Nothing
-    /// is done once the collection is gone.
+    /// is done once the collection is gone, unless the round makes a new one.
     private func withOwners(
         creates: @autoclosure () -> Bool,
         _ round: (CollectionDescriptor, _ isRepeated: Bool) async throws(QueryError) -> Void
     ) async throws(QueryError) {
-        guard let known = descriptor else { return }
-        let done: Void? = try await router.withOwners(of: namespace, known: known, creates: creates(), context) {
+        guard descriptor != nil || creates() else { return }
+        let done: Void? = try await router.withOwners(of: namespace, known: descriptor, creates: creates(), context) {
             (present, isRepeated) async throws(QueryError) in
-            descriptor = present
+            try await meet(present)
             try await round(present, isRepeated)
         }
-        if done == nil { descriptor = nil }
+        if done == nil { try await meet(nil) }
+    }
+
+    /// The same for one statement, unless it turns out to have been carried out in a former collection.
+    ///
+    /// - Returns: false then.
+    @discardableResult
+    private func withOwners(
+        for statement: WriteStatement,
+        _ round: (CollectionDescriptor, _ isRepeated: Bool) async throws(QueryError) -> Void
+    ) async throws(QueryError) -> Bool {
+        var isRecalled = false
+        try await withOwners(creates: statement.isUpsert) { (present, isRepeated) async throws(QueryError) in
+            isRecalled = recall(statement)
+            if !isRecalled { try await round(present, isRepeated) }
+        }
+        return !(descriptor == nil ? recall(statement) : isRecalled)
+    }
+
+    private func meet(_ present: CollectionDescriptor?) async throws(QueryError) {
+        descriptor = present
+        try await earlier.meet(present, context) {
+            EarlierTries.parts(of: statements.map { (part: $0.part, id: $0.id) })
+        }
+    }
+
+    /// Adds what a statement has come to in a collection that had the name before, if it has begun there.
+    private func recall(_ statement: WriteStatement) -> Bool {
+        guard let result = earlier.take(statement.id) else { return false }
+        let isShare = statement.isMulti && earlier.wereSpread && result.upserted == nil
+        if isShare || !note(formerTry: result, of: statement) {
+            outcome.errors.append((statement.index, Router.writeError(statement.index, cutShort)))
+        }
+        return true
+    }
+
+    private var cutShort: QueryError {
+        QueryError(
+            .queryPlanKilled,
+            "\(namespace) was renamed, replaced or dropped while the statement ran: it may have been carried out for "
+                + "some documents only")
     }
 
     // MARK: statements with a chunk of their own
@@ -150,8 +196,10 @@ final class StatementWriter {
         var pending = statements
         var sentTo = descriptor?.id
         try await withOwners(creates: pending.contains(where: \.isUpsert)) { (present, _) async throws(QueryError) in
+            if !earlier.isEmpty { pending = pending.filter { !recall($0) } }
+            if ordered, !outcome.errors.isEmpty { return }
             // What one group had in order may be several groups' by now.
-            if ordered, present.id != sentTo { return try await runInOrder(pending) }
+            if ordered, present.id != sentTo { return try await runInOrder(exchange(&pending, with: [])) }
             sentTo = present.id
             var shares: [ChunkReference: [WriteStatement]] = [:]
             for (count, statement) in pending.enumerated() {
@@ -177,6 +225,7 @@ final class StatementWriter {
             ).sorted { $0.index < $1.index }
             if !pending.isEmpty, !ordered || outcome.errors.isEmpty { throw .stale }
         }
+        if descriptor == nil { for statement in pending { _ = recall(statement) } }
     }
 
     /// As many statements as a request may carry: they are remembered together.
@@ -251,15 +300,12 @@ final class StatementWriter {
         var done: Set<ChunkReference> = []
         var matched: Int64 = 0
         var former = descriptor
-        try await withOwners(creates: statement.isUpsert) { (present, _) async throws(QueryError) in
+        let errorsBefore = outcome.errors.count
+        let hasRun = try await withOwners(for: statement) { (present, _) async throws(QueryError) in
             if let former, former.id != present.id {
                 // Another collection has the name, a copy of this one perhaps. What one group has done cannot be told
                 // there from what others have not.
-                guard try await executed(statement, in: former) == nil, matched == 0 else {
-                    throw QueryError(
-                        .queryPlanKilled,
-                        "\(namespace) was replaced while the statement ran: it was carried out for some documents only")
-                }
+                guard try await executed(statement, in: former) == nil, matched == 0 else { throw cutShort }
                 done = []
             }
             former = present
@@ -280,7 +326,8 @@ final class StatementWriter {
             }
             _ = try results.replies()
         }
-        if matched == 0, statement.isUpsert, outcome.errors.isEmpty { try await upsertOne(statement) }
+        guard hasRun, matched == 0, statement.isUpsert, outcome.errors.count == errorsBefore else { return }
+        try await upsertOne(statement)
     }
 
     private func executed(
@@ -296,7 +343,7 @@ final class StatementWriter {
             filter: statement.filter, update: statement.document["u"], variables: variables, context)
         var document = statement.document(filter: statement.filter.and(id: id), upsert: true)
         document.set("multi", false)
-        try await withOwners(creates: true) { (present, _) async throws(QueryError) in
+        try await withOwners(for: statement) { (present, _) async throws(QueryError) in
             let question = question(Targeting.owner(of: id, in: present), of: present, [document], for: [statement])
             try note(WriteReply(await router.caller.ask(question, context).reply().body), [statement])
         }
@@ -309,9 +356,9 @@ final class StatementWriter {
             collation: statement.collation, variables: variables,
             upsert: statement.isUpsert ? statement.document["u"] : nil, stamp: stamp, statementID: statement.id,
             part: statement.part)
-        try await withOwners(creates: statement.isUpsert) { (present, isRepeated) async throws(QueryError) in
+        try await withOwners(for: statement) { (present, isRepeated) async throws(QueryError) in
             // One group may have all of the collection by now, and knows what was done under the statement's number.
-            if try await owner(of: statement) != nil { return try await send([statement], ordered: true) }
+            if try await owner(of: statement) != nil { return try await send([statement], ordered: false) }
             try await router.change(change, in: present, isRepeated: isRepeated, context) {
                 (step, chunk, attempt) async throws(QueryError) in
                 var document: Document
