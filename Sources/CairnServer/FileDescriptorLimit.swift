@@ -4,6 +4,27 @@ import Glibc
 enum FileDescriptorLimit {
     private static let reservedMax = 1 << 17
 
+    /// The limit as it is now.
+    static var current: Int {
+        var limit = rlimit()
+        // Safety: `limit` lives through the call, which fills it.
+        guard unsafe getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0 else { return .max }
+        return Int(clamping: limit.rlim_cur)
+    }
+
+    /// Descriptors that clients leave to the node for its log, its tables and its peers.
+    static var reservedCount: Int { current / 4 }
+
+    /// Whether only the reserve is left. The kernel gives out the lowest free number, so one try tells, however many
+    /// tables are open by now.
+    static var isAtReserve: Bool {
+        // Safety: the path lives through the call.
+        let lowest = unsafe open("/", O_RDONLY | O_CLOEXEC)
+        guard lowest >= 0 else { return errno == EMFILE || errno == ENFILE }
+        close(lowest)
+        return Int(lowest) >= current - reservedCount
+    }
+
     /// Raises the limit as far as the process may, and returns it.
     static func raise() -> Int {
         var limit = rlimit()

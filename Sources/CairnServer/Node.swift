@@ -58,6 +58,9 @@ public final class Node: Service {
                 metadata: ["defects": "\(configuration.defects.list.map(\.rawValue).joined(separator: ","))"])
         }
         if let warning = configuration.exposure { shared.logger.warning("\(warning)") }
+        // Before anything is written to the folder, which may be one that has to be encrypted.
+        try StoredLayout.read(in: configuration.dataDirectory, PosixFileSystem())?.requirements
+            .check(configuration.protections)
         try shared.audit?.open()
         try shared.tls.load()
         let renewal = Task { [tls = shared.tls] in await tls.watch() }
@@ -66,10 +69,9 @@ public final class Node: Service {
         defer { rotation?.cancel() }
         let storage = try NodeStorage.open(configuration, logger: shared.logger)
         shared.dataKeys.withLock { $0 = storage.dataKeys }
-        if let stored = try storage.storedLayout() { _ = shared.adopt(stored) }
+        try takeLayout(from: storage)
         try await storage.prepareTablets(of: shared.layout)
-        let peers = PeerNetwork(
-            identity: storage.identity, loops: loops, deputy: deputy, barrier: barrier, shared: shared)
+        let peers = PeerNetwork(storage: storage, loops: loops, deputy: deputy, barrier: barrier, shared: shared)
         peers.adopt(shared.layout)
         for loop in loops {
             await loop.start(siblings: loops) { NodeGateway(loop: $0, node: configuration.node, network: peers) }
@@ -87,6 +89,14 @@ public final class Node: Service {
                 barrier: barrier, logger: shared.logger, door: TLSDoor(.peer, shared)
             ).start(on: $0, group: eventLoops)
         }
+        // A node that is alone is closed for good before its first client comes.
+        if shared.layout.nodes.count == 1 { await loops[0].settleRequirements() }
+        let generations = Task { [loops, standing = shared.standing] in
+            await GenerationWatch(loops: loops, peers: peers, acquaintances: storage.acquaintances, standing: standing)
+                .run()
+        }
+        let rescues = Task { [loops] in await RescueRequest(in: configuration.dataDirectory).watch(on: loops[0]) }
+        defer { for task in [generations, rescues] { task.cancel() } }
         let clients = ClientListener(
             loops: loops, connectionsMax: configuration.connectionsMax, connectionCount: shared.connectionCount,
             logger: shared.logger, door: TLSDoor(.client, shared))
@@ -110,22 +120,48 @@ public final class Node: Service {
         try await configuration.address.http.listen(for: "HTTP") { _ in try await admin.run() }
         shared.logger.info("shutting down", metadata: ["node": "\(configuration.node.rawValue)"])
         for listener in clientListeners { try? await listener.close() }
+        for task in [generations, rescues] { task.cancel() }
         // The node still leads its groups during this second. Had it handed them over, peers would try to give them
         // back, and take no writes while they try.
         await NodeLoop.quiesce(loops, shared)
         await drain()
         await NodeLoop.letClientsGo(of: loops)
+        for task in [generations, rescues] { await task.value }
         for loop in loops { await loop.stop() }
         await peers.stop()
         try? await peerListener.close()
         for loop in loops { await loop.closeGroups() }
         // What computes for long there was interrupted, with the commands of this node's clients and with its groups.
         for pool in shared.threadPools { try? await pool.shutdownGracefully() }
+        // Peers that stop at the same time have named their last generations meanwhile.
+        try? storage.acquaintances.rememberGenerations(advancing: false)
         await storage.close()
         await shared.audit?.close()
         try await eventLoops.shutdownGracefully()
         try await deputy.stop()
         shared.logger.info("node is down", metadata: ["node": "\(configuration.node.rawValue)"])
+    }
+
+    /// Goes by the layout that the folder has, once the configuration's addresses are known to agree with it.
+    private func takeLayout(from storage: NodeStorage) throws {
+        let configuration = shared.configuration
+        let stored = try storage.storedLayout()
+        // Until a founder has met a peer, its lines may be put right.
+        let first = storage.identity.acquaintances.isEmpty ? [] : storage.identity.addresses
+        let known = KnownAddresses(
+            nodes: stored?.nodes.compactMap { NodeAddress($0) } ?? first, areOfLayout: stored != nil)
+        let hasMoved = try known.areReplaced(by: configuration)
+        if hasMoved, known.nodes.count > 1 {
+            shared.logger.warning("cluster.nodes has moved every node: start all of them with these addresses")
+        }
+        // A node starts on a full disk too, and writes the addresses at its next start.
+        guard let stored else {
+            try? storage.acquaintances.remember(configuration.nodes)
+            return
+        }
+        let layout = hasMoved ? stored.relocated(to: configuration.layout.nodes) : stored
+        if hasMoved { try? storage.store(layout) }
+        _ = shared.adopt(layout)
     }
 
     /// Hands leaderships over for up to five seconds: a majority elsewhere takes them, and where there is none nobody can.

@@ -18,6 +18,7 @@ final class NodeShared: Sendable {
     let audit: AuditLog?
     let failPoints = FailPointTable()
     let standing = NodeStanding()
+    let clock: NodeClock
     let topology = NodeTopology()
     let profiler = Profiler()
     let connectionCount = ConnectionCount()
@@ -28,7 +29,7 @@ final class NodeShared: Sendable {
     let arguments: [String]
     let logger: Logger
     /// What the queries of the node hold together, on all loops.
-    let queryMemory = MemoryAccount(bytesMax: 1 << 30)
+    let queryMemory: MemoryAccount
     /// What their joins found before.
     let joinCache = JoinCache()
     /// What one sort and one group of them hold.
@@ -53,11 +54,13 @@ final class NodeShared: Sendable {
     init(configuration: NodeConfiguration, layout: ClusterLayout, arguments: [String], logger: Logger) {
         self.configuration = configuration
         commands = CommandTable(includesTestCommands: configuration.testCommandsEnabled)
+        queryMemory = MemoryAccount(bytesMax: configuration.queryBytes(in: .read()))
         users = NodeUsers(configuration.users)
         audit = AuditLog(configuration.audit, node: configuration.node.rawValue, logger: logger)
         tls = NodeTLS(configuration, audit: audit, logger: logger)
         self.arguments = arguments
         self.logger = logger
+        clock = NodeClock(logger: logger)
         newestLayout = Mutex(layout)
         requestRoom = Mutex(RequestRoom(bytesMax: configuration.requestBytesMax))
         longQueryHelpers = LongQueryHelpers(longQueryThreads)
@@ -65,7 +68,19 @@ final class NodeShared: Sendable {
     }
 
     /// What the owner should see to, for `cairn status` and the node's page.
-    var warnings: [String] { [standing.explanation, configuration.exposure, tls.warning].compactMap(\.self) }
+    var warnings: [String] {
+        [standing.explanation, configuration.exposure, tls.warning].compactMap(\.self) + clock.warnings
+    }
+
+    /// Whether the owner has asked for the values of documents and filters in the log.
+    var logsValues: Bool { configuration.redactsLog == false }
+
+    /// What the log may say of a failure of work on documents. Its message may quote them, as that of a duplicate key
+    /// does.
+    func reason(forLog error: any Error) -> String {
+        guard !logsValues, let code = (error as? QueryError)?.code else { return "\(error)" }
+        return "\(code.codeName) (\(code.rawValue))"
+    }
 
     /// The newest layout that this process has heard of.
     var layout: ClusterLayout { newestLayout.withLock { $0 } }

@@ -19,9 +19,10 @@ public final class RouterNode: Service {
     ///   - endpoint: where clients connect.
     ///   - certificate: a file with the router's certificate and key; with it, clients have to use TLS.
     ///   - authority: a file with the certificates by which users are believed.
+    ///   - revoked: a file with revocation lists, or certificates, that are refused.
     public init(
         cluster address: ConnectionString, listening endpoint: SocketEndpoint, arguments: [String], logger: Logger,
-        certificate: String? = nil, authority: String? = nil
+        certificate: String? = nil, authority: String? = nil, revoked: String? = nil
     ) {
         self.address = address
         self.endpoint = endpoint
@@ -32,6 +33,7 @@ public final class RouterNode: Service {
         if address.credentials?.logsIn == true { configuration.users = .require }
         if certificate != nil { (configuration.tls, configuration.peerTLS) = (.require, .off) }
         (configuration.tlsFiles.certificate, configuration.tlsFiles.authority) = (certificate, authority)
+        (configuration.tlsFiles.revoked, configuration.listenAddresses) = (revoked, ["\(endpoint)"])
         self.configuration = configuration
     }
 
@@ -41,6 +43,7 @@ public final class RouterNode: Service {
     public func run() async throws {
         FreedMemory.limitHeaps()
         FreedMemory.relieveLoops()
+        _ = FileDescriptorLimit.raise()
         let observer = LoopTurns.Observer()
         let group = MultiThreadedEventLoopGroup(
             numberOfThreads: configuration.eventLoops, metricsDelegate: observer)
@@ -48,6 +51,7 @@ public final class RouterNode: Service {
         guard mayRoute else {
             throw ClientError(.server, "a router's user needs the role __system of the database admin")
         }
+        try check(against: layout)
         let credentials = address.credentials
         let shared = NodeShared(configuration: configuration, layout: layout, arguments: arguments, logger: logger)
         try shared.tls.load()
@@ -96,6 +100,22 @@ public final class RouterNode: Service {
         try await group.shutdownGracefully()
     }
 
+    /// Refuses to be a weaker door to the data than the nodes are. A router has no peers and no folder.
+    private func check(against layout: ClusterLayout) throws(ConfigurationError) {
+        let lacking = layout.requirements.unmet(by: configuration.protections)
+        if lacking.contains(.users) {
+            throw ConfigurationError(
+                key: "--cluster", problem: "the cluster requires users (security.users), and the router has none",
+                fix: "name one with the role __system: mongodb://USER@HOST:PORT/")
+        }
+        if lacking.contains(.tls) {
+            throw ConfigurationError(
+                key: "--certificate",
+                problem: "the cluster requires TLS (security.tls), and the router would take clients in the clear",
+                fix: "pass --certificate and --authority")
+        }
+    }
+
     /// Asks whether nodes have come or gone.
     private func look(shared: NodeShared, loops: [NodeLoop], on eventLoop: any EventLoop) async {
         if await loops[0].level < Level.known.upperBound,
@@ -108,6 +128,10 @@ public final class RouterNode: Service {
                 newerThan: shared.layout, credentials: address.credentials, on: eventLoop),
             shared.adopt(layout)
         else { return }
+        do throws(ConfigurationError) { try check(against: layout) } catch {
+            logger.critical("the router ends", metadata: ["reason": "\(error)"])
+            fatalExit()
+        }
         for loop in loops { await loop.adopt(layout) }
     }
 }

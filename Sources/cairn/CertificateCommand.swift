@@ -68,7 +68,7 @@ struct CertificateCommand: AsyncParsableCommand {
         func run() throws { try Self.describe(file) }
 
         static func describe(_ file: String) throws {
-            let pem = try CertificateFolder.read(file)
+            let pem = try PEM(file: file)
             let (certificates, lists) = (try CertificateFacts.all(in: pem), pem.blocks("X509 CRL").count)
             guard !certificates.isEmpty || lists > 0 || pem.privateKey != nil else {
                 throw CertificateError("\(file) holds no certificate, key or revocation list in PEM")
@@ -126,18 +126,11 @@ struct CertificateFolder: ParsableArguments {
         return Date() + TimeInterval(days) * 86_400
     }
 
-    static func read(_ file: String) throws -> PEM {
-        guard let data = FileManager.default.contents(atPath: file) else {
-            throw CertificateError("\(file) cannot be read")
-        }
-        do { return try PEM(Array(data)) } catch { throw CertificateError("\(file): \(error)") }
-    }
-
     func issue(to holder: Authority.Holder, in name: String, days: Int) throws {
         guard FileManager.default.fileExists(atPath: path("ca.key")) else {
             throw CertificateError("there is no \(path("ca.key")); make it with 'cairn cert ca', or name its --dir")
         }
-        let authority = try Authority(certificate: try Self.read(path("ca.pem")), key: try Self.read(path("ca.key")))
+        let authority = try Authority(certificate: try PEM(file: path("ca.pem")), key: try PEM(file: path("ca.key")))
         try write(try authority.issue(to: holder, until: try Self.end(after: days)), to: name)
         try CertificateCommand.Show.describe(path(name))
     }

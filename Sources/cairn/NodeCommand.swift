@@ -14,12 +14,15 @@ struct NodeCommand: AsyncParsableCommand {
             A node that joins:     cairn node add --data DIR --client HOST:PORT ADDRESS, then cairn serve --data DIR
             A node that leaves:    cairn node drain N ADDRESS, then cairn node remove N ADDRESS, then stop it
             A disk that is new:    cairn node rejoin N --data DIR ADDRESS, then start the node as before
+            A new address:         cairn node move N --data DIR --client HOST:PORT ADDRESS, then start it there
             A node that is gone:   its replicas are made anew elsewhere after cluster.rebuild-after-seconds, or at once by \
             cairn node drain N
 
             ADDRESS is any node of the cluster. Reads and writes go on meanwhile.
             """,
-        subcommands: [List.self, Add.self, Rejoin.self, Drain.self, Activate.self, Remove.self, Replace.self])
+        subcommands: [
+            List.self, Add.self, Rejoin.self, Move.self, Drain.self, Activate.self, Remove.self, Replace.self,
+        ])
 
     /// `cairn node list`
     struct List: AsyncParsableCommand {
@@ -63,32 +66,18 @@ struct NodeCommand: AsyncParsableCommand {
                 """)
         @Option(help: ArgumentHelp("The new node's data folder.", valueName: "dir"))
         var data: String
-        @Option(help: ArgumentHelp("Where drivers will reach the node.", valueName: "host:port"))
-        var client: String
-        @Option(
-            help: ArgumentHelp(
-                "Where the other nodes will reach it (default: 100 above client).", valueName: "host:port"))
-        var peer: String?
-        @Option(
-            help: ArgumentHelp("Where operators will reach it (default: 1000 above client).", valueName: "host:port"))
-        var http: String?
+        @OptionGroup var place: AddressOptions
         @OptionGroup var cluster: ClusterOption
 
         func run() async throws {
-            guard let endpoint = SocketEndpoint(parsing: client), endpoint.port + 1000 <= 65_535 else {
-                throw ValidationError("--client: '\(client)' is no address like 10.0.0.4:27017")
-            }
+            let command = try place.added(to: ["cairnAddNode": 1])
             // Before the cluster counts on the node.
             guard try NodeFolder.mayJoin(with: data) else {
                 throw NodeCommandFailure("\(data) holds other data: name an empty folder, or one that is not there")
             }
             let (before, owner) = (try await cluster.layout(), try NodeFolder.owner(of: data))
             if owner == nil { try NodeFolder.checkUsable(data) }
-            let reply = try await cluster.ask([
-                "cairnAddNode": 1, "client": .text(client),
-                "peer": .text(peer ?? ConnectionString.address(host: endpoint.host, port: endpoint.port + 100)),
-                "http": .text(http ?? ConnectionString.address(host: endpoint.host, port: endpoint.port + 1000)),
-            ])
+            let reply = try await cluster.ask(command)
             let welcome = try Welcome(reply)
             let id = welcome.node.rawValue
             if reply["hasRun"]?.asBool == true, owner == nil {
@@ -103,6 +92,8 @@ struct NodeCommand: AsyncParsableCommand {
                 throw NodeCommandFailure("\(error)")
             }
             print("node \(id) belongs to the cluster '\(welcome.cluster)'; start it: cairn serve --data \(data)")
+            let required = welcome.layout.requirements.required.inOrder.map(\.rawValue).joined(separator: ", ")
+            if !required.isEmpty { print("give it the settings of the other nodes: the cluster requires \(required)") }
             if welcome.layout.awaitsThirdNode {
                 print("the cluster has one copy of everything; it makes three as soon as three nodes run")
             }
@@ -138,6 +129,32 @@ struct NodeCommand: AsyncParsableCommand {
                     "\(error); repeat the command with an empty folder and the new number \(welcome.node.rawValue)")
             }
             print("node \(node) is node \(welcome.node.rawValue) now; start it as before, and the others fill it")
+        }
+    }
+
+    /// `cairn node move`
+    struct Move: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Give a node other addresses.",
+            discussion: """
+                Run it where the node's folder is. Stop the node first, unless the cluster has no majority without \
+                it. The node keeps its number and its data. It may be repeated.
+                """)
+        @Argument(help: "The node's number.") var node: UInt32
+        @Option(help: ArgumentHelp("Its data folder.", valueName: "dir"))
+        var data: String
+        @OptionGroup var place: AddressOptions
+        @OptionGroup var cluster: ClusterOption
+
+        func run() async throws {
+            let command = try place.added(to: ["cairnMoveNode": 1, "node": .int64(Int64(node))])
+            guard try NodeFolder.owner(of: data)?.rawValue == UInt64(node) else {
+                throw NodeCommandFailure("\(data) is not the folder of node \(node)")
+            }
+            let isRunning = try NodeFolder.update(data, to: try await cluster.change(command))
+            print(
+                "the cluster looks for node \(node) at \(place.client) now; change its line if it has one under "
+                    + "cluster.nodes, and \(isRunning ? "restart" : "start") it")
         }
     }
 
@@ -199,6 +216,31 @@ struct NodeCommand: AsyncParsableCommand {
             try await cluster.waitUntilEmpty(node, patience)
             print("node \(node) is empty; forget it: cairn node remove \(node) \(cluster.shown)")
         }
+    }
+}
+
+/// Where a node is to listen.
+struct AddressOptions: ParsableArguments {
+    @Option(help: ArgumentHelp("Where drivers will reach the node.", valueName: "host:port"))
+    var client: String
+    @Option(
+        help: ArgumentHelp(
+            "Where the other nodes will reach it (default: 100 above client).", valueName: "host:port"))
+    var peer: String?
+    @Option(
+        help: ArgumentHelp("Where operators will reach it (default: 1000 above client).", valueName: "host:port"))
+    var http: String?
+
+    /// The command with the three addresses.
+    func added(to command: Document) throws -> Document {
+        guard let endpoint = SocketEndpoint(parsing: client), endpoint.port + 1000 <= 65_535 else {
+            throw ValidationError("--client: '\(client)' is no address like 10.0.0.4:27017")
+        }
+        func above(_ ports: Int) -> String {
+            ConnectionString.address(host: endpoint.host, port: endpoint.port + ports)
+        }
+        return command.appending("client", .text(client)).appending("peer", .text(peer ?? above(100)))
+            .appending("http", .text(http ?? above(1000)))
     }
 }
 

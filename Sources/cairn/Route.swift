@@ -1,6 +1,7 @@
 import ArgumentParser
 import CairnClient
 import CairnServer
+import Foundation
 
 /// `cairn route`: a router without data.
 struct Route: AsyncParsableCommand {
@@ -25,6 +26,12 @@ struct Route: AsyncParsableCommand {
     @Option(help: ArgumentHelp("The authority that goes with --certificate.", valueName: "file"))
     var authority: String?
 
+    @Option(help: ArgumentHelp("Revocation lists and certificates that are refused.", valueName: "file"))
+    var revoked: String?
+
+    @Flag(help: "Listen beyond loopback without users or without TLS. CAIRN_SECURITY_OPEN=true says the same.")
+    var open = false
+
     @Option(help: ArgumentHelp("The least severe level to log.", valueName: "level"))
     var logLevel = "info"
 
@@ -35,11 +42,20 @@ struct Route: AsyncParsableCommand {
         guard (certificate == nil) == (authority == nil) else {
             throw ValidationError("--certificate and --authority go together")
         }
+        guard revoked == nil || certificate != nil else { throw ValidationError("--revoked needs --certificate") }
+        let address = try ConnectionString.given(cluster)
+        let isOpen = open || ProcessInfo.processInfo.environment["CAIRN_SECURITY_OPEN"]?.lowercased() == "true"
+        guard isOpen || endpoint.isLoopback || certificate != nil && address.credentials?.logsIn == true else {
+            throw ValidationError(
+                "--listen: \(endpoint) is beyond loopback, where a router has to require users and TLS; to close it, "
+                    + "name a user with the role __system in --cluster, and pass --certificate and --authority; or say "
+                    + "that you mean it with --open (security.open: CAIRN_SECURITY_OPEN=true)")
+        }
         let logger = try Serve.logger(level: logLevel)
         let router = RouterNode(
-            cluster: try .given(cluster), listening: endpoint,
+            cluster: address, listening: endpoint,
             arguments: CommandLine.arguments.map(ConnectionString.redacted),
-            logger: logger, certificate: certificate, authority: authority)
+            logger: logger, certificate: certificate, authority: authority, revoked: revoked)
         do { try await Serve.run(router, logger: logger) } catch {
             logger.critical("the router ended", metadata: ["reason": "\(error)"])
             throw ExitCode(1)

@@ -28,11 +28,7 @@ struct Serve: AsyncParsableCommand {
     @Option(help: ArgumentHelp("The least severe level to log.", valueName: "level"))
     var logLevel: String?
 
-    @Flag(
-        help: """
-            Let tests cut this node off from its peers (over its admin endpoint, from this machine only) and make commands fail \
-            (configureFailPoint).
-            """)
+    @Flag(help: "Let clients make commands fail (configureFailPoint). For tests only.")
     var enableTestCommands = false
 
     func run() async throws {
@@ -43,7 +39,10 @@ struct Serve: AsyncParsableCommand {
         if let logLevel { flags["log.level"] = logLevel }
         if enableTestCommands { flags["node.test-commands"] = "true" }
         let settings: NodeConfiguration
-        do { settings = try await ConfigurationLoader.load(file: config, flags: flags) } catch {
+        do {
+            settings = try await ConfigurationLoader.load(file: config, flags: flags)
+            try settings.refuseExposure()
+        } catch {
             throw ValidationError("\(error)")
         }
         let logger = try Self.logger(level: settings.logLevel)

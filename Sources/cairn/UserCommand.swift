@@ -11,7 +11,7 @@ struct UserCommand: AsyncParsableCommand {
             in the address: mongodb://USER@HOST:PORT/ asks for its password, and ?passwordFile=FILE behind it reads it \
             from a file.
             """,
-        subcommands: [Add.self, Passwd.self, List.self, Remove.self])
+        subcommands: [Add.self, Passwd.self, List.self, Remove.self, Rescue.self])
 
     struct Add: AsyncParsableCommand {
         static let configuration = CommandConfiguration(abstract: "Add a user.")

@@ -62,7 +62,8 @@ struct Watch: AsyncParsableCommand {
         Document
     > {
         guard namespace != "*" else { return client.changes(resumingAfter: token, options) }
-        let names = namespace.split(separator: ".", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
+        let names = namespace.utf8.split(separator: UInt8(ascii: "."), maxSplits: 1, omittingEmptySubsequences: false)
+            .map { String(decoding: $0, as: UTF8.self) }
         let database = client.database(names[0])
         guard names.count == 2 else { return database.changes(resumingAfter: token, options) }
         return database.collection(names[1]).changes(resumingAfter: token, options)

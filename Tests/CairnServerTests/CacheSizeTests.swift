@@ -75,9 +75,18 @@ struct CacheSizeTests {
     @Test("It takes half of what memtables and queries leave, and never more than a quarter of little memory")
     func shares() {
         #expect(size(24_576) == (24_576 - 1_280) / 2)
-        #expect(size(2_048) == 384)
+        #expect(size(2_048) == 640)
         #expect(size(1_024) == 256)
         #expect(size(512) == 128)
+    }
+
+    @Test("Queries get a quarter of the memory, between 64 MiB and 1 GiB")
+    func queries() {
+        let configuration = NodeConfiguration(standaloneIn: "/nowhere")
+        let shares = [128, 512, 2_048, 24_576].map {
+            configuration.queryBytes(in: UsableMemory(bytes: $0 << 20, source: "a test")) >> 20
+        }
+        #expect(shares == [64, 128, 512, 1_024])
     }
 
     @Test("Nodes on one machine get equal shares of it, and those elsewhere count for nothing")

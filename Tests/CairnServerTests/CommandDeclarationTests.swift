@@ -73,15 +73,20 @@ import Testing
             for (number, command) in Self.declared.enumerated() {
                 if case .groupCall = command.action { continue }
                 let (database, collection, specification) = ("d", "c\(number)", command.specification)
+                func uses() async throws -> Int? {
+                    try await ask(address, ["top": 1])["totals"]?.asDocument?["\(database).\(collection)"]?
+                        .asDocument?["\(CollectionUses.Kind(specification.kind))"]?.asDocument?["count"]?.intExactly
+                }
+                _ = try await ask(address, ["create": .text(collection)], in: database)
+                let before = try #require(try await uses())
                 _ = try await ask(address, ["profile": 2], in: database)
                 let reply = try await ask(address, bare(command, on: collection), in: database)
                 #expect(reply["code"] != 59, "\(command.name) is declared, and nothing carries it out")
                 #expect((reply["code"] == 13) == specification.traits.contains(.adminOnly), "\(command.name): \(reply)")
 
-                let uses = try await ask(address, ["top": 1])["totals"]?.asDocument?["\(database).\(collection)"]?
-                    .asDocument
-                let counted = uses?["\(CollectionUses.Kind(specification.kind))"]?.asDocument?["count"]?.intExactly
-                #expect(counted == (command.isRouted ? 1 : nil), "\(command.name) in top")
+                let isDropped = ["drop", "dropDatabase"].contains(command.name) && reply["ok"]?.isTruthy == true
+                let counted: Int? = isDropped ? nil : before + (command.isRouted ? 1 : 0)
+                #expect(try await uses() == counted, "\(command.name) in top")
 
                 _ = try await ask(address, ["profile": 0], in: database)
                 let profile = try await ask(address, ["find": "system.profile"], in: database)

@@ -34,10 +34,10 @@ node:
   connections: 10000
   # Room for messages above 256 KiB that are being read or answered. Further ones wait.
   # request-bytes: 256MiB
-  # Whether tests may cut the node off from its peers and make its commands fail. Not for production.
+  # Whether clients may make the node's commands fail. Not for production.
   # test-commands: false
   # The newest level that the node says it knows. A lower one keeps the way back to an older release open.
-  # level: 6
+  # level: 7
 
 raft:
   # Milliseconds between a leader's heartbeats (10 to 1,000).
@@ -96,6 +96,8 @@ storage:
 #   # A mode for the peer port alone, and a secret by which nodes know each other without certificates.
 #   peers: require
 #   key-file: /etc/cairn/peers.key
+#   # Whether a node that does not require users and TLS may listen beyond loopback.
+#   open: false
 
 # Lines of JSON about logins, refusals and changes. Each list keeps only the events that it names.
 # audit:
@@ -121,5 +123,5 @@ log:
   level: info
   # Milliseconds for which an event loop may be held before the log names what held it (10 to 60,000).
   # long-turn-ms: 100
-  # Whether slow operations are logged and profiled without their values.
-  # redact: false
+  # Left out, the log has no values of documents and filters, and profiles have them. true: neither has; false: both.
+  # redact: true

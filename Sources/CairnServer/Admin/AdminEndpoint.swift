@@ -24,6 +24,7 @@ struct AdminEndpoint: Sendable {
 
     func application(whenListening: @escaping @Sendable () -> Void) -> some ApplicationProtocol {
         let router = Router(context: Context.self)
+        router.add(middleware: BrowserGuard<Context>(shared: node.shared))
         router.get("/healthz") { _, _ in "ok\n" }
         router.get("/readyz") { _, _ in
             let reason = await node.reasonNotReady()
@@ -43,7 +44,7 @@ struct AdminEndpoint: Sendable {
                 status: .ok, headers: [.contentType: "text/html; charset=utf-8"],
                 body: .init(byteBuffer: ByteBuffer(string: await StatusPage.html(of: node))))
         }
-        if node.shared.configuration.testCommandsEnabled { addTestCommands(to: router) }
+        if let secret = node.shared.configuration.partitionSecret { addPartitions(to: router, behind: secret) }
         let address = node.shared.configuration.address.http
         let door = TLSDoor(.http, node.shared)
         let server = HTTPServerBuilder { responder in
@@ -55,18 +56,18 @@ struct AdminEndpoint: Sendable {
             onServerRunning: { _ in whenListening() }, logger: quiet(node.shared.logger))
     }
 
-    private func addTestCommands(to router: Router<Context>) {
+    private func addPartitions(to router: Router<Context>, behind secret: PartitionSecret) {
         // Each call adds to what is cut; healing mends everything.
         router.post("/test/partition") { request, context -> HTTPResponse.Status in
-            try requireLoopback(context)
+            try require(secret, in: request, context)
             var cut = node.barrier.current
             cut.outgoing.formUnion(try nodes(request.uri.queryParameters["outgoing"]))
             cut.incoming.formUnion(try nodes(request.uri.queryParameters["incoming"]))
             node.barrier.set(cut)
             return .ok
         }
-        router.post("/test/heal") { _, context -> HTTPResponse.Status in
-            try requireLoopback(context)
+        router.post("/test/heal") { request, context -> HTTPResponse.Status in
+            try require(secret, in: request, context)
             node.barrier.set(.init())
             return .ok
         }
@@ -81,9 +82,12 @@ struct AdminEndpoint: Sendable {
             .forbidden, message: "ask from the node's machine, or with a certificate of 'cairn cert client'")
     }
 
-    private func requireLoopback(_ context: Context) throws {
+    private func require(_ secret: PartitionSecret, in request: Request, _ context: Context) throws {
         guard let address = context.remoteAddress?.ipAddress, address == "127.0.0.1" || address == "::1" else {
             throw HTTPError(.forbidden, message: "test commands are for this machine only")
+        }
+        guard secret.isShown(in: request.headers[.authorization]) else {
+            throw HTTPError(.forbidden, message: "partitions need the cluster's secret; use scripts/cluster")
         }
     }
 

@@ -39,6 +39,12 @@ enum MetricsPage {
         page.add(
             "cairn_certificate_end_seconds", .gauge, "When the node's certificate ends, since 1970; 0 without one.",
             Int(shared.tls.material?.ends?.timeIntervalSince1970 ?? 0))
+        page.add(
+            "cairn_clock_offset_seconds", .gauge, "By how much a peer's wall clock is ahead of this node's.",
+            shared.clock.offsets.map { ("peer=\"\($0.peer.rawValue)\"", "\(Double($0.milliseconds) / 1_000)") })
+        page.add(
+            "cairn_clock_skewed", .gauge, "1 while this node neither leads nor routes because of its wall clock.",
+            shared.clock.isSkewed ? 1 : 0)
         if let space = await node.space() {
             page.add(
                 "cairn_disk_free_bytes", .gauge, "Bytes free on the disk of the data folder.",

@@ -6,9 +6,16 @@ extension Node {
     /// Why another node should not be stopped yet; nil when this one can stand in for it.
     func reasonNotReady() async -> String? {
         func list(_ groups: [GroupID]) -> String { groups.map { "\($0.rawValue)" }.joined(separator: ", ") }
-        if let explanation = shared.standing.explanation { return explanation }
+        if let explanation = shared.standing.explanation ?? shared.clock.refusal { return explanation }
+        if let space = await space(), space.state != .ample {
+            return "the disk is full: \(space.freeBytes >> 20) MiB are free, and the node takes "
+                + (space.state == .low ? "only deletes and drops" : "no writes")
+        }
         let leaderless = await leaderlessGroups()
-        guard leaderless.isEmpty else { return "groups without a leader: \(list(leaderless))" }
+        guard leaderless.isEmpty else {
+            let causes = await groupStatuses().filter { leaderless.contains($0.group) }.compactMap(\.failure)
+            return "groups without a leader: \(list(leaderless))" + causes.map { "; \($0)" }.joined()
+        }
         let (layout, node) = (shared.layout, shared.configuration.node)
         guard layout.node(node)?.isAwaited != true else { return "joining the cluster" }
         var behind = layout.groups.filter { $0.voters.contains(node) }.map(\.id)

@@ -106,11 +106,11 @@ enum LoginCommands {
     ) async throws(QueryError) -> Document {
         guard body["mechanism"] == "MONGODB-X509" else { throw unknownMechanism }
         let channel = connection.channel
-        guard let subject = node.shared.tls.certificate(of: channel)?.subject else {
+        guard let certificate = node.shared.tls.certificate(of: channel) else {
             throw QueryError(.authenticationFailed, "MONGODB-X509 needs TLS, and a certificate of the client's")
         }
-        let name = Name(BSONString(subject), in: Name.external)
         try await prepare(connection, node)
+        let name = Name(of: certificate, asked: body["user"]?.asString, in: node.shared.users.directory)
         try requireOneUser(name, on: connection)
         guard body["user"]?.asString ?? name.name == name.name, let account = node.shared.users.account(of: name),
             account.mayLogIn(from: channel.clientAddress, at: channel.serverAddress)

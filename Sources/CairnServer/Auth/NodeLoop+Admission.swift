@@ -36,15 +36,15 @@ extension NodeLoop {
     }
 
     /// - Throws: code 13 when the user lacks a right, and 6 when the node cannot know.
-    func authorize(_ request: ClientRequest, as command: Command, by account: Account) throws(QueryError) {
-        guard command.isGranted(request, to: account) else {
+    func authorize(_ request: ClientRequest, as command: Command, by account: Account) throws(QueryError) -> Clearance {
+        guard let clearance = command.clearance(of: request, for: account) else {
             throw QueryError(
                 .unauthorized,
                 "not authorized on \(request.database) to execute command \(command.name) as \(account.name)")
         }
         // A node's own commands go on, because they show what is wrong.
-        guard shared.users.isOutdated.load(ordering: .relaxed) else { return }
-        if case .local = command.action { return }
+        guard shared.users.isOutdated.load(ordering: .relaxed) else { return clearance }
+        if case .local = command.action { return clearance }
         throw QueryError(.hostUnreachable, "this node cannot reach the meta group, which says what users may do")
     }
 
@@ -75,7 +75,8 @@ extension NodeLoop {
     /// completes messages, unless the node is short of connections for users.
     func dismissStrangers() {
         let now = NIODeadline.now()
-        let isCrowded = shared.connectionCount.placesTaken * 10 >= shared.configuration.connectionsMax * 9
+        let count = shared.connectionCount
+        let isCrowded = count.placesTaken * 10 >= shared.configuration.connectionsMax * 9 || count.lacksDescriptors
         var dismissed = 0
         for connection in sessions.connections.values where connection.login.account == nil {
             // A `hello` that waits for news is a message too.
@@ -98,9 +99,10 @@ extension NodeLoop {
 }
 
 extension Command {
-    func isGranted(_ request: ClientRequest, to account: Account) -> Bool {
-        specification.access.isGranted(
-            Demand(
+    /// Nil when the user lacks a right.
+    func clearance(of request: ClientRequest, for account: Account) -> Clearance? {
+        specification.access.clearance(
+            for: Demand(
                 by: account, database: BSONString(request.database), body: request.body,
                 sequences: request.sequences.map { ($0.name, $0.documents) }))
     }

@@ -2,10 +2,11 @@ import CairnQuery
 import CairnSecurity
 import CairnSharding
 import Logging
+import NIOCore
 
 /// One read of the users at a time serves all who have asked before it began.
 struct UserReads {
-    var waiters: [CheckedContinuation<Void, Never>] = []
+    var waiters: [EventLoopPromise<Void>] = []
     var isUnderWay = false
     /// Why the last one has failed.
     var failure: QueryError?
@@ -14,21 +15,31 @@ struct UserReads {
 // How a node follows the users in the meta group, and changes them.
 extension NodeLoop {
     private static let patienceNanoseconds: UInt64 = 2_000_000_000
+    private static let timeIsOver = QueryError(
+        .maxTimeMSExpired, "operation exceeded time limit: the meta group, which has the users, has not answered")
 
     /// Returns once the node knows all changes that were made before this call, or has failed to learn them.
     ///
-    /// - Parameter isUrgent: whether the caller would rather go by what is known than wait for a meta group that has
-    ///   just failed to answer.
+    /// - Parameters:
+    ///   - isUrgent: whether the caller would rather go by what is known than wait for a meta group that has just
+    ///     failed to answer.
+    ///   - limit: when the client's `maxTimeMS` is over, by the monotonic clock.
     @discardableResult
-    func readUsers(isUrgent: Bool = true) async -> QueryError? {
-        guard index == 0 else { return await siblings[0].readUsers(isUrgent: isUrgent) }
+    func readUsers(isUrgent: Bool = true, until limit: UInt64? = nil) async -> QueryError? {
+        guard index == 0 else { return await siblings[0].readUsers(isUrgent: isUrgent, until: limit) }
         if isUrgent, userReads.failure != nil, shared.users.readAt.load(ordering: .relaxed) > 0 {
             beginReadingUsers()
         } else {
-            await withCheckedContinuation { waiter in
-                userReads.waiters.append(waiter)
-                beginReadingUsers()
+            let waiter = eventLoop.makePromise(of: Void.self)
+            let timer = limit.map { limit in
+                eventLoop.scheduleTask(in: .nanoseconds(Int64(limit) - Int64(clock.nanoseconds))) {
+                    waiter.fail(Self.timeIsOver)
+                }
             }
+            defer { timer?.cancel() }
+            userReads.waiters.append(waiter)
+            beginReadingUsers()
+            do { try await waiter.futureResult.get() } catch { return Self.timeIsOver }
         }
         return userReads.failure
     }
@@ -42,7 +53,7 @@ extension NodeLoop {
                 let served = userReads.waiters
                 userReads.waiters = []
                 await readUsersOnce()
-                for waiter in served { waiter.resume() }
+                for waiter in served { waiter.succeed() }
             } while !userReads.waiters.isEmpty
             userReads.isUnderWay = false
         }
@@ -84,7 +95,8 @@ extension NodeLoop {
             else { continue }
             // What a cursor reads is not in the `getMore`.
             let goesOn =
-                command.specification.kind != .getmore && account.map { command.isGranted(request, to: $0) } == true
+                command.specification.kind != .getmore
+                && account.flatMap { command.clearance(of: request, for: $0) } != nil
             if !goesOn { interrupt(connection) }
         }
         router?.endWork { users.account(of: $0.name)?.tenure != $0.tenure }
@@ -92,24 +104,35 @@ extension NodeLoop {
 
     /// Stores the change that `make` works out from the newest directory, and returns once this node goes by it.
     ///
+    /// - Parameter limit: when the client's `maxTimeMS` is over. A change that is on its way then may still be stored.
     /// - Returns: the directory before the change.
-    func changeUsers(_ make: (Directory) throws(QueryError) -> DirectoryChange) async throws(QueryError) -> Directory {
+    func changeUsers(
+        until limit: UInt64? = nil, _ make: (Directory) throws(QueryError) -> DirectoryChange
+    ) async throws(QueryError) -> Directory {
         let router = try startedRouter
-        let deadline = clock.nanoseconds + router.options.commandNanoseconds
+        let deadline = limit ?? clock.nanoseconds + router.options.commandNanoseconds
         while clock.nanoseconds < deadline, !Task.isCancelled {
-            if let failure = await readUsers(isUrgent: false) {
+            if let failure = await readUsers(isUrgent: false, until: limit) {
                 guard failure.code == .hostUnreachable else { throw failure }
                 continue
             }
             let directory = shared.users.directory
             let change = try make(directory)
-            if directory.secret.isEmpty {
-                _ = try await router.store(.begin(secret: Self.randomBytes(32)), after: directory, deadline: deadline)
-            } else if try await router.store(change, after: directory, deadline: deadline) {
-                await readUsers(isUrgent: false)
-                return directory
+            // Where users are off, anybody can make them.
+            if shared.users.mode != .off, directory.mayLoseRight(by: change) {
+                try await router.apart { () throws(QueryError) in try directory.requireAdministrator(after: change) }
             }
+            let isFirst = directory.secret.isEmpty
+            do throws(QueryError) {
+                let next: DirectoryChange = isFirst ? .begin(secret: Self.randomBytes(32)) : change
+                guard try await router.store(next, after: directory, deadline: deadline), !isFirst else { continue }
+            } catch  where error.code == .hostUnreachable && limit != nil {
+                throw Self.timeIsOver
+            }
+            await readUsers(isUrgent: false, until: limit)
+            return directory
         }
+        guard limit == nil || Task.isCancelled else { throw Self.timeIsOver }
         throw QueryError(.hostUnreachable, "the users were not changed: the meta group did not take the change in time")
     }
 

@@ -57,7 +57,7 @@ enum UserCommands {
         _ verb: DirectoryCommand.Verb, _ invocation: Invocation, _ node: isolated NodeLoop
     ) async throws -> Document {
         if invocation.database != "$external" { try Namespace.check(database: invocation.database) }
-        let connection = invocation.connection
+        let (connection, limit) = (invocation.connection, timeLimit(of: invocation, node))
         let isFirst = node.isStranger(on: connection)
         let (body, database) = (invocation.body, BSONString(invocation.database))
         let iterations = node.shared.configuration.passwordIterations
@@ -68,7 +68,7 @@ enum UserCommands {
                 return command
             }
         }.get()
-        let before = try await node.changeUsers { (directory) throws(QueryError) in
+        let before = try await node.changeUsers(until: limit) { (directory) throws(QueryError) in
             // The caller may have lost the right while it waited.
             let isGranted =
                 isFirst
@@ -82,19 +82,28 @@ enum UserCommands {
         return command.count(in: before).map { ["n": .int32(Int32($0)), "ok": 1.0] } ?? ["ok": 1.0]
     }
 
+    /// When the command's `maxTimeMS` is over, by the monotonic clock; nil when it has none.
+    private static func timeLimit(of invocation: Invocation, _ node: isolated NodeLoop) -> UInt64? {
+        guard let milliseconds = invocation.body["maxTimeMS"]?.int64Exactly, milliseconds > 0 else { return nil }
+        return node.clock.nanoseconds + UInt64(milliseconds) * 1_000_000
+    }
+
     private static func query(_ kind: Name.Kind, _ help: String, _ fields: [CommandField]) -> Command {
         let access = Access.rule { demand in
             (try? DirectoryQuery(kind, demand.body, in: demand.database))?.isGranted(to: demand.account) ?? true
         }
         return .local(CommandSpecification(fields, help: help, effect: .reads, access: access)) { invocation, node in
             let query = try DirectoryQuery(kind, invocation.body, in: BSONString(invocation.database))
-            if let failure = await node.readUsers(isUrgent: false) { throw failure }
+            let limit = timeLimit(of: invocation, node)
+            if let failure = await node.readUsers(isUrgent: false, until: limit) { throw failure }
             let directory = node.shared.users.directory
             guard invocation.body["filter"] != nil else {
                 return try await LargeMessages.apart { Result { try query.reply(from: directory) } }.get()
             }
             // It may take as long as any query, and large messages must not wait for it.
-            return try await node.startedRouter.apart { () throws(QueryError) in try query.reply(from: directory) }
+            return try await node.startedRouter.apart(until: limit) { () throws(QueryError) in
+                try query.reply(from: directory)
+            }
         }
     }
 }

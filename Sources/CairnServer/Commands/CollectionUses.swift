@@ -3,7 +3,7 @@ import CairnSharding
 
 /// How often commands on each collection came over a loop, and how long they took.
 struct CollectionUses: Sendable {
-    /// Collections that are told apart; those that are used first after that many are not counted.
+    /// Collections that are told apart; beyond that, those that have rested longest are forgotten.
     static let collectionsMax = 10_000
 
     /// As `top` names them.
@@ -26,6 +26,8 @@ struct CollectionUses: Sendable {
     }
 
     struct Use: Sendable {
+        /// The number of the last command on it, among those on all collections.
+        fileprivate var last = 0
         private var counts = [Int64](repeating: 0, count: Kind.allCases.count)
         private var microseconds = [Int64](repeating: 0, count: Kind.allCases.count)
 
@@ -33,7 +35,8 @@ struct CollectionUses: Sendable {
         private var histograms = [UInt32](repeating: 0, count: Kind.allCases.count * bucketCount)
         private static let bucketCount = 32
 
-        mutating func add(_ kind: Kind, microseconds time: Int64) {
+        mutating func add(_ kind: Kind, microseconds time: Int64, as number: Int) {
+            last = number
             let bucket = min(time.bitWidth - time.leadingZeroBitCount, Self.bucketCount - 1)
             histograms[kind.rawValue * Self.bucketCount + bucket] &+= 1
             counts[kind.rawValue] += 1
@@ -89,14 +92,27 @@ struct CollectionUses: Sendable {
     }
 
     private var uses: [String: Use] = [:]
+    private var noted = 0
 
     subscript(namespace: String) -> Use { uses[namespace] ?? Use() }
 
     mutating func note(_ namespace: String, _ kind: Kind, microseconds: Int64) {
         // A command that was refused for its name comes here too.
         guard namespace.utf8.count <= Namespace.bytesMax, !namespace.utf8.contains(0) else { return }
-        guard uses[namespace] != nil || uses.count < Self.collectionsMax else { return }
-        uses[namespace, default: Use()].add(kind, microseconds: microseconds)
+        if uses.count >= Self.collectionsMax, uses[namespace] == nil {
+            // A tenth at once, so that the search for the oldest is rare.
+            let oldest = uses.values.map { $0.last }.sorted()[Self.collectionsMax / 10]
+            for name in uses.compactMap({ $0.value.last < oldest ? $0.key : nil }) { uses[name] = nil }
+        }
+        noted += 1
+        uses[namespace, default: Use()].add(kind, microseconds: microseconds, as: noted)
+    }
+
+    mutating func forget(_ namespace: String) { uses[namespace] = nil }
+
+    mutating func forget(database: String) {
+        let prefix = Array("\(database).".utf8)
+        for name in uses.keys.filter({ $0.utf8.starts(with: prefix) }) { uses[name] = nil }
     }
 
     mutating func add(_ other: CollectionUses) {
@@ -104,4 +120,17 @@ struct CollectionUses: Sendable {
     }
 
     var sorted: [(namespace: String, use: Use)] { uses.sorted { $0.key < $1.key }.map { ($0.key, $0.value) } }
+}
+
+extension NodeLoop {
+    /// After a command that has succeeded: a collection that is made again under a dropped one's name counts from 0.
+    func forgetUses(ofDroppedBy request: ClientRequest) async {
+        guard request.name == "drop" || request.name == "dropDatabase" else { return }
+        for loop in siblings { await loop.forgetUses(of: request) }
+    }
+
+    private func forgetUses(of request: ClientRequest) {
+        guard request.name == "drop" else { return sessions.collectionUses.forget(database: request.database) }
+        if let namespace = request.namespace { sessions.collectionUses.forget(namespace) }
+    }
 }

@@ -154,7 +154,7 @@ enum DiagnosticCommands {
         let machine = MachineFacts.current
         return [
             "system": [
-                "currentTime": .date(milliseconds: node.clock.wallMilliseconds),
+                "currentTime": .date(milliseconds: LoopClock.systemMilliseconds),
                 "hostname": .string(BSONString(machine.hostName)), "cpuAddrSize": .int32(64),
                 "memSizeMB": .int64(Int64(machine.memoryBytes >> 20)), "numCores": .int32(Int32(machine.cores)),
                 "cpuArch": .string(BSONString(machine.architecture)), "numaEnabled": .bool(false),
@@ -179,7 +179,7 @@ enum DiagnosticCommands {
             "pid": .int64(Int64(MachineFacts.processID)), "uptime": .double(Double(uptime / 1_000_000_000)),
             "uptimeMillis": .int64(Int64(uptime / 1_000_000)),
             "uptimeEstimate": .int64(Int64(uptime / 1_000_000_000)),
-            "localTime": .date(milliseconds: node.clock.wallMilliseconds),
+            "localTime": .date(milliseconds: LoopClock.systemMilliseconds),
             "connections": [
                 "current": .int32(Int32(connections.open)),
                 "available": .int32(Int32(max(available, 0))),

@@ -45,6 +45,8 @@ enum InventoryCommands {
     }
 
     private static func top(_ invocation: Invocation, _ node: isolated NodeLoop) async throws -> Document {
+        // Any node may have dropped one. Without the meta group all are listed: the counts are needed most then.
+        let existing = try? await node.startedRouter.collectionNames(patience: 2_000_000_000)
         var ofLoops: [CollectionUses] = []
         for loop in node.siblings { ofLoops.append(await loop.collectionUses) }
         return await LargeMessages.apart { [ofLoops] in
@@ -52,7 +54,9 @@ enum InventoryCommands {
             for ofLoop in ofLoops { uses.add(ofLoop) }
             var totals = DocumentBuilder()
             totals.append("note", "all times in microseconds")
-            for (namespace, use) in uses.sorted { totals.append(namespace, .document(use.document)) }
+            for (namespace, use) in uses.sorted where existing?.contains(namespace) ?? true {
+                totals.append(namespace, .document(use.document))
+            }
             return ["totals": .document(totals.finish()), "ok": .double(1)]
         }
     }

@@ -79,6 +79,33 @@ enum NodeCommands {
                 }
                 return .lead(GroupID(rawValue: group), try number("node", invocation))
             },
+            change(
+                CommandSpecification(
+                    [
+                        CommandField("cairnMoveNode"), CommandField("node", .number), CommandField("client", .string),
+                        CommandField("peer", .string), CommandField("http", .string),
+                    ],
+                    help: "gives {node} other addresses: {client, peer, http}", effect: .administers,
+                    access: .cluster([.addShard, .removeShard]))
+            ) {
+                .move(
+                    try number("node", $0), clientAddress: try address("client", $0),
+                    peerAddress: try address("peer", $0), httpAddress: try address("http", $0))
+            },
+            change(
+                CommandSpecification(
+                    [CommandField("cairnLowerRequirements"), CommandField("protections", .array)],
+                    help: "lets nodes start without these {protections}", effect: .administers,
+                    access: .cluster([.addShard, .removeShard, .setParameter]))
+            ) { invocation in
+                let names = invocation.body["protections"]
+                let protections = Set<Protection>(named: names)
+                guard protections.count == names?.asArray?.count else {
+                    let known = Protection.allCases.map(\.rawValue).joined(separator: ", ")
+                    throw QueryError(.badValue, "cairnLowerRequirements needs 'protections', a list out of \(known)")
+                }
+                return .lower(protections)
+            },
             .local(
                 CommandSpecification(
                     [CommandField("cairnRemoveNode"), CommandField("node", .number)],
@@ -132,6 +159,8 @@ enum NodeCommands {
 extension NodeLoop {
     /// Makes a change, and answers with what the folder of the node at that peer address is made from.
     fileprivate func welcome(at peer: String?, by change: LayoutChange) async throws(QueryError) -> Document {
+        // The folder is to know what the cluster requires, even if that was closed a moment ago.
+        await settleRequirements()
         let layout = try await changeLayout { router, deadline throws(QueryError) in
             try await router.changeLayout(change, deadline: deadline)
         }

@@ -4,8 +4,8 @@ import CairnQuery
 import CairnSharding
 
 /// Logical sessions: an id that the client chooses or is given. What a session has written stands with the data that it
-/// changed, so starting one costs nothing. Ending one ends what runs in it and closes its cursors, on the node that is
-/// asked.
+/// changed, so starting one costs nothing. Ending one ends what runs in it, its cursors and its transaction: on
+/// the node that is asked when its client is done with it, and on all nodes when it is killed.
 enum SessionCommands {
     static var all: [Command] {
         [
@@ -25,7 +25,9 @@ enum SessionCommands {
                     help: "ends sessions, with what runs in them and their cursors", effect: .administers,
                     access: .anyUser, traits: [.stable])
             ) { invocation, node in
-                try await end(try await sessions(invocation), invocation, node)
+                let selection = own(try await sessions(invocation), invocation, node)
+                await node.endSessionsOfNode(selection, besides: invocation.connection.id)
+                return ["ok": .double(1)]
             },
             .local(
                 CommandSpecification(
@@ -35,9 +37,9 @@ enum SessionCommands {
             ) { invocation, node in
                 let ids = try await sessions(invocation)
                 let user = invocation.connection.login.account?.name
-                for (number, share) in shares(of: ids).enumerated() {
+                for (number, share) in SessionSelection(ids: ids, of: nil).shares.enumerated() {
                     if number > 0 { await node.clock.waitForOthers() }
-                    for loop in node.siblings { await loop.noteUse(ofSessions: Array(share), by: user) }
+                    for loop in node.siblings { await loop.noteUse(ofSessions: share.ids ?? [], by: user) }
                 }
                 return ["ok": .double(1)]
             },
@@ -49,53 +51,67 @@ enum SessionCommands {
             ) {
                 invocation, node in
                 let ids = try await sessions(invocation)
-                return try await end(ids.isEmpty ? nil : ids, invocation, node)
+                return try await kill([own(ids.isEmpty ? nil : ids, invocation, node)], invocation, node)
             },
             .local(
                 CommandSpecification(
                     [CommandField("killAllSessions", .array)],
                     help: "ends the sessions of some users, or of all", effect: .administers,
                     access: .cluster([.killAnySession])), killAll),
+            .local(
+                CommandSpecification(
+                    [CommandField("killAllSessionsByPattern", .array)],
+                    help: "ends the sessions that match a pattern", effect: .administers,
+                    access: .cluster([.killAnySession])), killByPattern),
         ]
     }
 
-    /// Ends sessions of the caller's own.
-    private static func end(
-        _ ids: [Binary]?, _ invocation: Invocation, _ node: isolated NodeLoop
-    ) async throws -> Document {
-        await end(ids, of: node.heldAccount(on: invocation.connection).map { [$0.name] }, invocation, node)
+    /// Sessions of the caller's own.
+    private static func own(_ ids: [Binary]?, _ invocation: Invocation, _ node: isolated NodeLoop) -> SessionSelection {
+        SessionSelection(ids: ids, of: node.heldAccount(on: invocation.connection).map { [$0.name] })
     }
 
-    private static func end(
-        _ ids: [Binary]?, of users: Set<Name>?, _ invocation: Invocation, _ node: isolated NodeLoop
-    ) async -> Document {
-        let connection = invocation.connection.id
-        let parts: [ArraySlice<Binary>?] = if let ids { shares(of: ids) } else { [nil] }
-        for (number, share) in parts.enumerated() {
-            if number > 0 { await node.clock.waitForOthers() }
-            for loop in node.siblings { await loop.endSessions(share.map(Array.init), of: users, besides: connection) }
-        }
+    /// Ends sessions here and on all other nodes.
+    ///
+    /// - Throws: code 6 when a node has not answered. They have ended on the others then.
+    private static func kill(
+        _ selections: [SessionSelection], _ invocation: Invocation, _ node: isolated NodeLoop
+    ) async throws -> Document {
+        for selection in selections { await node.endSessionsOfNode(selection, besides: invocation.connection.id) }
+        let requests = await LargeMessages.apart { selections.flatMap(\.shares).map(\.request) }
+        try await node.startedRouter.askOtherNodes(requests, to: "end the sessions")
         return ["ok": .double(1)]
     }
 
     private static func killAll(_ invocation: Invocation, _ node: isolated NodeLoop) async throws -> Document {
-        guard case .array(let users)? = invocation.argument else {
-            throw QueryError(.typeMismatch, "killAllSessions takes an array of users, which may be empty")
-        }
-        var names: Set<Name> = []
-        for user in users {
-            guard let name = user.asDocument?["user"]?.asString, let database = user.asDocument?["db"]?.asString
-            else {
-                throw QueryError(.typeMismatch, "a user is a document {user: <name>, db: <database>}")
-            }
-            names.insert(Name(name, in: database))
-        }
-        return await end(nil, of: names.isEmpty ? nil : names, invocation, node)
+        let argument = invocation.body.first?.value
+        let names = try await LargeMessages.apart { Result { Set<Name?>(try users(in: argument)) } }.get()
+        return try await kill([SessionSelection(ids: nil, of: names.isEmpty ? nil : names)], invocation, node)
     }
 
-    /// As many as one turn of a loop sees to.
-    private static func shares(of ids: [Binary]) -> [ArraySlice<Binary>] {
-        stride(from: 0, to: ids.count, by: 1_000).map { ids[$0...].prefix(1_000) }
+    private static func killByPattern(_ invocation: Invocation, _ node: isolated NodeLoop) async throws -> Document {
+        guard let patterns = invocation.body.first?.value.asArray else {
+            throw QueryError(.typeMismatch, "killAllSessionsByPattern takes an array of patterns, which may be empty")
+        }
+        await node.readUsers()
+        let directory = node.shared.users.directory
+        let selections = try await node.startedRouter.apart { () throws(QueryError) in
+            var reader = SessionPatterns(directory)
+            return try reader.selections(of: patterns)
+        }
+        return try await kill(selections, invocation, node)
+    }
+
+    static func users(in list: Value?) throws(QueryError) -> [Name?] {
+        let wrong = QueryError(.typeMismatch, "users are an array of documents {user: <name>, db: <database>}")
+        guard let list = list?.asArray else { throw wrong }
+        var names: [Name?] = []
+        for user in list {
+            guard let name = user.asDocument?["user"]?.asString, let database = user.asDocument?["db"]?.asString
+            else { throw wrong }
+            names.append(Name(name, in: database))
+        }
+        return names
     }
 
     /// The ids that a command lists.
@@ -107,12 +123,12 @@ enum SessionCommands {
         return try await LargeMessages.apart { Result { try ids(of: sessions) } }.get()
     }
 
-    private static func ids(of sessions: BSONArray) throws -> [Binary] {
-        try sessions.map { session in
-            guard case .document(let id) = session, case .binary(let uuid)? = id["id"], uuid.data.count == 16 else {
-                throw QueryError(.typeMismatch, "a session id is a document {id: <UUID>}")
-            }
-            return uuid
+    private static func ids(of sessions: BSONArray) throws -> [Binary] { try sessions.map { try id(of: $0) } }
+
+    static func id(of session: Value) throws(QueryError) -> Binary {
+        guard case .binary(let uuid)? = session.asDocument?["id"], uuid.data.count == 16 else {
+            throw QueryError(.typeMismatch, "a session id is a document {id: <UUID>}")
         }
+        return uuid
     }
 }

@@ -11,8 +11,6 @@ struct CacheSize: Hashable, Sendable {
 
     /// What a node had before the machine was asked, and has where there is little more.
     private static let usualBytes = 256 << 20
-    /// What the queries of a node may hold together.
-    static let queryBytes = 1 << 30
 
     init(_ configuration: NodeConfiguration, in memory: @autoclosure () -> UsableMemory = UsableMemory.read()) {
         if let bytes = configuration.cacheBytesMax {
@@ -23,7 +21,7 @@ struct CacheSize: Hashable, Sendable {
         let memory = memory()
         let sharers = configuration.nodesOnThisMachine
         let share = memory.bytes / sharers
-        let reserved = configuration.memtablesBytes + Self.queryBytes
+        let reserved = configuration.memtablesBytes + configuration.queryBytes(in: memory)
         var bytes = max(min(Self.usualBytes, share / 4), (share - reserved) / 2)
         var reason = "\(memory.source) has \(memory.bytes >> 20) MiB"
         if sharers > 1 { reason += " for \(sharers) nodes" }
@@ -37,6 +35,12 @@ struct CacheSize: Hashable, Sendable {
 }
 
 extension NodeConfiguration {
+    /// What the queries of the node may hold together: a quarter of its memory, up to 1 GiB. The least leaves room for
+    /// work on one of the largest documents.
+    func queryBytes(in memory: UsableMemory) -> Int {
+        min(1 << 30, max(64 << 20, memory.bytes / nodesOnThisMachine / 4))
+    }
+
     /// How many nodes of the cluster share this node's machine, itself included.
     var nodesOnThisMachine: Int {
         func machine(_ node: NodeAddress) -> String {

@@ -22,7 +22,7 @@ public enum ConfigurationLoader {
         "encryption.key-file", "encryption.key", "encryption.key-command",
         "encryption.previous-key-file", "encryption.previous-key", "encryption.previous-key-command",
         "security.users", "security.iterations", "security.tls", "security.peers", "security.certificate",
-        "security.private-key", "security.authority", "security.revoked", "security.key-file",
+        "security.private-key", "security.authority", "security.revoked", "security.key-file", "security.open",
         "audit.path", "audit.kinds", "audit.users", "audit.namespaces",
         "log.level", "log.long-turn-ms", "log.redact",
     ]
@@ -96,6 +96,10 @@ public enum ConfigurationLoader {
         if let names = try reader.string("defect") {
             result.defects = try defects(names.split(separator: ","), areAllowed: result.testCommandsEnabled)
         }
+        // Of no file either: the scripts that break clusters give it.
+        if let path = try reader.string("partition-secret-file") {
+            result.partitionSecret = try PartitionSecret(file: path)
+        }
         if let value = try reader.string("cluster.name") { result.clusterName = value }
         if let value = try reader.integer("cluster.groups") { result.dataGroups = value }
         if let value = try reader.integer("cluster.replicas") { result.replicas = value }
@@ -140,6 +144,7 @@ public enum ConfigurationLoader {
             privateKey: try reader.string("security.private-key"),
             authority: try reader.string("security.authority"), revoked: try reader.string("security.revoked"),
             sharedKey: try reader.string("security.key-file"))
+        if let value = try reader.boolean("security.open") { result.isOpen = value }
         result.audit.path = try reader.string("audit.path")
         try result.audit.setKinds(try reader.list("audit.kinds"))
         result.audit.users = try reader.list("audit.users")

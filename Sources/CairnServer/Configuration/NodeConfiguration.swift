@@ -82,7 +82,7 @@ public struct NodeConfiguration: Sendable {
     public var eventLoops = 1
     /// The newest level that the node says it knows. Below this build's, it keeps the cluster where older builds can
     /// still come back.
-    public var level = 6
+    public var level = 7
     var newestLevel: Level { Level(rawValue: UInt16(clamping: level)) }
     /// A name that all nodes of a cluster share; peers of another name are refused.
     public var clusterName = "cairn"
@@ -145,15 +145,20 @@ public struct NodeConfiguration: Sendable {
     /// Between nodes; nil for the same as ``tls``, or for `require` where there is a shared key and no ``tls``.
     public var peerTLS: TLSMode?
     public var tlsFiles = TLSFiles()
+    /// Whether the node may listen beyond loopback though it does not require users and TLS.
+    public var isOpen = false
     public var audit = AuditConfiguration()
-    /// Whether slow operations are logged and profiled without their values.
-    public var redactsLog = false
+    /// Whether the log and profiles go without the values of documents and filters. With nil the log does, and
+    /// profiles, which somebody has to turn on, do not.
+    public var redactsLog: Bool?
     /// Connections that clients may hold at once.
     public var connectionsMax = 10_000
     /// Bytes of long messages that clients may have in the node at once.
     public var requestBytesMax = 256 << 20
-    /// Whether the admin endpoint takes commands that break things on purpose (loopback only).
+    /// Whether clients may make commands fail on purpose.
     public var testCommandsEnabled = false
+    /// With it, programs of this machine may cut the node off from its peers; see `CAIRN_PARTITION_SECRET_FILE`.
+    var partitionSecret: PartitionSecret?
     /// Deliberate bugs, for tests of the tests; see `CAIRN_DEFECT`.
     package var defects = Defects()
     /// Where the master key comes from; nil leaves data in the clear.
@@ -188,6 +193,9 @@ public struct NodeConfiguration: Sendable {
     var clientEndpoints: [SocketEndpoint] {
         listenAddresses.isEmpty ? [address.client] : listenAddresses.compactMap(clientEndpoint)
     }
+
+    /// The names and addresses under which the node listens.
+    var hosts: [String] { ([address.client, address.peer, address.http] + clientEndpoints).map(\.host) }
 
     private func clientEndpoint(_ text: String) -> SocketEndpoint? {
         if text.count(where: { $0 == ":" }) > 1, !text.hasPrefix("[") { return clientEndpoint("[\(text)]") }
@@ -293,6 +301,8 @@ public struct NodeConfiguration: Sendable {
         for text in listenAddresses {
             try check(clientEndpoint(text) != nil, "node.listen", "'\(text)' is no address", "write HOST or HOST:PORT")
         }
+        try refuseUnusedTLSFiles()
+        try audit.validate()
         try check(
             Logger.Level(rawValue: logLevel) != nil, "log.level", "'\(logLevel)' is no level",
             "write one of \(Logger.Level.allCases.map(\.rawValue).joined(separator: ", "))")

@@ -1,5 +1,3 @@
-import CairnSecurity
-
 /// `security.tls` and `security.peers`. A running cluster goes through them in this order, node by node.
 public enum TLSMode: String, Sendable {
     case off
@@ -37,17 +35,21 @@ extension NodeConfiguration {
 
     var hasSecrets: Bool { encryption != nil || users != .off || tls != .off || peerMode != .off }
 
-    /// What the owner has to know of a node that other machines can reach; nil when there is nothing.
-    var exposure: String? {
-        func isReachable(_ endpoints: [SocketEndpoint]) -> Bool {
-            endpoints.contains { $0.host != "localhost" && IPAddress($0.host)?.isLoopback != true }
+    /// Refuses a file that no port would use: who names one believes that the node is closed by it.
+    func refuseUnusedTLSFiles() throws(ConfigurationError) {
+        if tlsFiles.sharedKey != nil, peerMode == .off {
+            throw ConfigurationError(
+                key: "security.key-file", problem: "it is not used while security.peers is off",
+                fix: "set security.peers to allow, prefer or require, or leave the file out")
         }
-        let (clients, peers) = (isReachable(clientEndpoints), isReachable([address.peer]))
-        let gaps = [
-            clients && users != .require ? "whoever reaches its client port owns the data (security.users)" : nil,
-            peers && peerMode != .require ? "whoever reaches its peer port owns the data (security.tls)" : nil,
-            clients && tls != .require ? "clients may talk to it in the clear (security.tls)" : nil,
-        ].compactMap(\.self)
-        return gaps.isEmpty ? nil : "this node listens beyond loopback, and \(gaps.joined(separator: "; "))"
+        guard tls == .off, peerMode == .off || tlsFiles.sharedKey != nil else { return }
+        let named = [
+            ("security.certificate", tlsFiles.certificate), ("security.private-key", tlsFiles.privateKey),
+            ("security.authority", tlsFiles.authority), ("security.revoked", tlsFiles.revoked),
+        ]
+        guard let (key, _) = named.first(where: { $0.1 != nil }) else { return }
+        throw ConfigurationError(
+            key: key, problem: "it is not used while security.tls is off, so clients would talk in the clear",
+            fix: "set security.tls to allow, prefer or require, or leave the file out")
     }
 }

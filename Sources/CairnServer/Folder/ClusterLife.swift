@@ -3,12 +3,12 @@ public import CairnBSON
 /// Which life of a cluster a node belongs to.
 ///
 /// A cluster begins its first life by itself. When most of its nodes are lost for good, `cairn recover` begins another one on
-/// a survivor. Nodes of different lives have nothing to say to each other: what the earlier one acknowledged and the
-/// survivor did not have is given up, and must not come back half.
+/// the survivors. Nodes of different lives have nothing to say to each other: what the earlier one acknowledged and the
+/// survivors did not have is given up, and must not come back half.
 public struct ClusterLife: Hashable, Sendable {
     /// How often the cluster was recovered before.
     var number: Int
-    /// Drawn when the life began, so that lives that were begun on two survivors are not taken for one.
+    /// Differs from recovery to recovery, so that lives that were begun apart are not taken for one.
     var mark: UInt64
 
     /// The life that a cluster begins with.
@@ -74,7 +74,8 @@ struct LinkName: Hashable, Sendable {
             return LinkRefusal(
                 reason:
                     "the cluster '\(cluster)' was recovered without it, and what it has was given up: delete its data "
-                    + "folder, and let it join as a new node (cairn node add)",
+                    + "folder, and let it join as a new node (cairn node add). But if it is among the survivors of that "
+                    + "recovery, keep the folder and run cairn recover on it",
                 isDismissal: true)
         }
         if caller.life.number > life.number {

@@ -6,7 +6,7 @@ public import CairnSharding
 /// --data DIR` needs no configuration.
 public enum NodeFolder {
     /// What a node makes in its folder; the identity last, which says whose the rest is.
-    static let ownNames = ["groups", "raft", "spill", "keyring", "layout", "LOCK", "NODE_ID"]
+    static let ownNames = ["groups", "raft", "spill", "keyring", "layout", RescueRequest.fileName, "LOCK", "NODE_ID"]
 
     /// Makes the folder of a node that the cluster has taken in.
     ///
@@ -42,7 +42,7 @@ public enum NodeFolder {
     }
 
     private static func isNoData(_ name: String) -> Bool {
-        name == "lost+found" || name == "LOCK" || name.hasPrefix("set-aside-")
+        name == "lost+found" || name == "LOCK" || name == "headroom" || name.hasPrefix("set-aside-")
     }
 
     /// The node that a folder belongs to; nil for none.
@@ -54,6 +54,29 @@ public enum NodeFolder {
     public static func checkUsable(_ directory: String) throws {
         try PosixFileSystem().createDirectory(directory)
         try PosixFileSystem().lock("\(directory)/LOCK").release()
+    }
+
+    /// Whether a node runs in the folder.
+    public static func isInUse(_ directory: String) throws -> Bool {
+        do throws(FileError) { try PosixFileSystem().lock("\(directory)/LOCK").release() } catch {
+            guard error.code == .locked else { throw error }
+            return true
+        }
+        return false
+    }
+
+    /// Gives a node that is down the layout that has its new addresses. One that runs hears of it by itself.
+    ///
+    /// - Returns: whether the node runs.
+    public static func update(_ directory: String, to layout: ClusterLayout) throws -> Bool {
+        let fileSystem = PosixFileSystem()
+        guard try !isInUse(directory) else { return true }
+        let lock = try NodeStorage.lock(directory, on: fileSystem)
+        defer { lock.release() }
+        if try StoredLayout.read(in: directory, fileSystem)?.version ?? 0 <= layout.version {
+            try StoredLayout.write(layout, in: directory, fileSystem)
+        }
+        return false
     }
 
     /// Moves what a node has left in a folder into a new one within it. Deletes nothing, and may be repeated.
@@ -76,11 +99,11 @@ public enum NodeFolder {
     }
 
     /// The configuration that a folder holds by itself: who the node is, and the cluster as it was last seen; nil when it does
-    /// not.
+    /// not. A standalone node has no peer to agree with, and goes by its settings alone.
     static func configuration(of directory: String) throws -> NodeConfiguration? {
         let fileSystem = PosixFileSystem()
         guard let identity = try NodeIdentity.read(in: directory, fileSystem),
-            let layout = try StoredLayout.read(in: directory, fileSystem)
+            let layout = try StoredLayout.read(in: directory, fileSystem), !layout.isStandalone
         else { return nil }
         if layout.hasRemoved(identity.node) { throw ConfigurationError.removed(identity.node) }
         var result = NodeConfiguration(standaloneIn: directory)
@@ -89,15 +112,12 @@ public enum NodeFolder {
         result.dataGroups = identity.groups
         result.replicas = identity.replicas
         result.nodes = try layout.nodes.map { node in
-            guard let client = SocketEndpoint(parsing: node.clientAddress),
-                let peer = SocketEndpoint(parsing: node.peerAddress),
-                let http = SocketEndpoint(parsing: node.httpAddress)
-            else {
+            guard let address = NodeAddress(node) else {
                 throw ConfigurationError(
                     key: "node.data", problem: "the layout in \(directory) has an address that cannot be read",
                     fix: "copy the file 'layout' from another node")
             }
-            return NodeAddress(id: node.id, client: client, peer: peer, http: http)
+            return address
         }
         result.founders = identity.founders
         return result

@@ -18,6 +18,12 @@ struct NodeIdentity: Hashable, Sendable {
     var folder: UInt64 = 0
     /// The folders that the peers came with; see ``PeerAcquaintances``.
     var acquaintances: [NodeID: UInt64] = [:]
+    /// The folder's generation; see ``GenerationWatch``.
+    var generation: Int64 = 0
+    /// The latest generations that the peers' folders have had. Each is stored with its entry of ``acquaintances``.
+    var generations: [NodeID: Int64] = [:]
+    /// The lines of `cluster.nodes` that the node ran with, which count until it has stored a layout.
+    var addresses: [NodeAddress] = []
     /// The version of the collation rules that all nodes had when they were last heard; nil when they differed.
     var sharedRules: String?
     /// The cluster's level, as far as this node has heard.
@@ -45,7 +51,9 @@ struct NodeIdentity: Hashable, Sendable {
 
     private var document: Document {
         let acquaintances = acquaintances.sorted { $0.key < $1.key }.map { node, folder -> Value in
-            ["node": .int64(Int64(node.rawValue)), "folder": .int64(Int64(bitPattern: folder))]
+            var entry: Document = ["node": .int64(Int64(node.rawValue)), "folder": .int64(Int64(bitPattern: folder))]
+            if let generation = generations[node] { entry.append("generation", .int64(generation)) }
+            return .document(entry)
         }
         var document: Document = [
             "cluster": .string(BSONString(cluster)), "node": .int64(Int64(node.rawValue)),
@@ -57,6 +65,8 @@ struct NodeIdentity: Hashable, Sendable {
         if level != .first { document.append("level", .int32(Int32(level.rawValue))) }
         if life != .first { document.append("life", .document(life.document)) }
         if let sharedRules { document.append("rules", .text(sharedRules)) }
+        if generation > 0 { document.append("generation", .int64(generation)) }
+        if !addresses.isEmpty { document.append("addresses", .array(BSONArray(addresses.map { .text($0.line) }))) }
         return document
     }
 
@@ -87,10 +97,16 @@ struct NodeIdentity: Hashable, Sendable {
         identity.sharedRules = known["rules"]?.stringValue
         identity.level = Level(rawValue: UInt16(clamping: max(1, known["level"]?.int64Exactly ?? 1)))
         identity.folder = UInt64(bitPattern: known["folder"]?.int64Exactly ?? 0)
+        identity.generation = known["generation"]?.int64Exactly ?? 0
+        identity.addresses = try (known["addresses"]?.asArray ?? []).compactMap(\.stringValue).map {
+            try NodeAddress(parsing: $0)
+        }
         for case .document(let acquaintance) in known["acquaintances"]?.asArray ?? [] {
             guard let node = acquaintance["node"]?.int64Exactly, let folder = acquaintance["folder"]?.int64Exactly
             else { continue }
-            identity.acquaintances[NodeID(rawValue: UInt64(clamping: node))] = UInt64(bitPattern: folder)
+            let peer = NodeID(rawValue: UInt64(clamping: node))
+            identity.acquaintances[peer] = UInt64(bitPattern: folder)
+            identity.generations[peer] = acquaintance["generation"]?.int64Exactly
         }
         return identity
     }

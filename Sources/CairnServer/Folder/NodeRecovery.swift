@@ -1,56 +1,116 @@
 import CairnFiles
-public import CairnRaft
+import CairnRaft
 import CairnReplica
 import CairnReplication
 import CairnSharding
 import CairnStorage
 
-/// Making one survivor the whole cluster, when so many nodes are lost for good that the groups have no majority any more.
+/// One survivor's part in a ``RecoveryPlan``, when nodes are lost for good and some groups have no majority any more.
 ///
 /// What it looks at and what it does are two steps, so that an operator sees what may be lost before it is. The node must be
 /// down. Three things are changed, in this order, each of them durable before the next:
 ///
 /// 1. `NODE_ID` says that the cluster begins another life (``ClusterLife``): from here on nodes of the one before are turned
 ///    away.
-/// 2. `layout` has this node alone.
-/// 3. The log of each group ends with a configuration of which this node is the only voter.
+/// 2. A group without a majority gets one voter, and the other survivors promise to follow that one.
+/// 3. `layout` has the survivors alone.
 ///
 /// After a crash in between some groups have no leader yet; the same command finishes the work.
-public struct NodeRecovery {
-    /// One group of the cluster, as this node has it.
-    public struct Replica: Sendable {
-        public let group: GroupID
-        /// Nodes besides this one that had a replica.
-        public let others: [NodeID]
-        /// The last entry here; nil when this node has no replica of the group.
-        public let last: LogPosition?
-        /// The highest index that this node knows to be committed.
-        public let committed: LogIndex?
-        /// Why the group cannot be recovered from this folder; nil when it can.
-        public let problem: String?
+package struct NodeRecovery {
+    package let plan: RecoveryPlan
+    /// Whether this folder has had its part of the plan already. A second time would undo what the cluster did since.
+    package let isDone: Bool
+
+    private let folder: SurvivorFolder
+    private let reports: ReportFolder?
+
+    package var node: NodeID { folder.identity.node }
+
+    /// Looks at the folder of a survivor, and keeps its node from starting meanwhile.
+    ///
+    /// - Parameters:
+    ///   - configuration: what the node is started with.
+    ///   - survivors: the folder of the survivors' reports; nil when this node is the only survivor.
+    ///   - addsReport: whether this node's report may still be put there.
+    /// - Throws: ``ConfigurationError`` when the folder is not that node's, is in use, or cannot be opened, and when
+    ///   the reports do not fit it; what the log says when it cannot be read at all.
+    package init(_ configuration: NodeConfiguration, survivors: String?, addsReport: Bool) throws {
+        let folder = try SurvivorFolder(configuration)
+        let reports = survivors.map { ReportFolder($0) }
+        self.folder = folder
+        self.reports = reports
+        let known = try reports?.reports() ?? []
+        let node = folder.identity.node
+        let earlier = known.first { $0.node == node }
+        let agreed = earlier == nil ? nil : try RecoveryPlan(known)
+        if let agreed, agreed.life == folder.identity.life {
+            plan = agreed
+            isDone = folder.layout.version >= agreed.layout.version
+            return
+        }
+        let report = try folder.report(mark: earlier?.mark ?? UInt64.random(in: 1 ... .max))
+        plan = try RecoveryPlan(known.filter { $0.node != node } + [report])
+        isDone = false
+        guard let reports, plan.life != agreed?.life else { return }
+        let hasBegun = try reports.hasBegun()
+        guard addsReport, !hasBegun else {
+            throw ConfigurationError(
+                key: "--survivors",
+                problem: "\(reports.path) has no report of node \(node.rawValue) as it is now",
+                fix: hasBegun
+                    ? "a recovery has begun without it, so let it join as a new node; or name an empty folder for another"
+                    : "run the command without --accept-data-loss on every survivor first")
+        }
+        try reports.add(report)
     }
 
-    public let node: NodeID
-    public let cluster: String
-    /// Every group of the cluster, in ascending order.
-    public let replicas: [Replica]
-    /// The nodes that would be given up.
-    public let lost: [NodeID]
-
-    private let configuration: NodeConfiguration
-    private let identity: NodeIdentity
-    private let layout: ClusterLayout
-    private let lock: any FileLock
-    private let fileSystem: PosixFileSystem
-
-    private var directory: String { configuration.dataDirectory }
-
-    /// Looks at the folder of a survivor, without changing anything, and keeps its node from starting meanwhile.
+    /// Begins the cluster's next life on this node.
     ///
-    /// - Parameter configuration: what the node is started with.
-    /// - Throws: ``ConfigurationError`` when the folder is not that node's, is in use, or cannot be opened; what the log
-    ///   says when it cannot be read at all.
-    public init(_ configuration: NodeConfiguration) throws {
+    /// - Precondition: no group of the plan is stuck, and the work is not done.
+    /// - Throws: what the file system and the log say.
+    package func carryOut() throws {
+        let (directory, fileSystem, replicas) = (folder.directory, folder.fileSystem, folder.replicas)
+        try reports?.noteBeginning()
+        var identity = folder.identity
+        identity.life = plan.life
+        identity.acquaintances = [:]
+        try identity.write(in: directory, fileSystem)
+        let log = try SharedLog.open(directory: "\(directory)/raft", fileSystem: fileSystem)
+        try replicas.removeUnfinished()
+        try replicas.finishLeaving(log)
+        for group in plan.groups {
+            guard let soleVoter = group.soleVoter else { continue }
+            try replicas.noteRecovery(of: group.id, in: group.term)
+            let hasCopy = group.holders.contains(node)
+            if soleVoter == node {
+                _ = try replicas.prepare(group.id, isNew: false)
+                try log.makeSoleVoter(
+                    node, of: group.id, applied: try folder.tablet(of: group.id).applied, from: group.term,
+                    mayBeginEmpty: !hasCopy)
+            } else if !hasCopy {
+                // What is left here may go further than the log that counts from now on, and would never give way to
+                // it.
+                try replicas.discard(group.id, log)
+            }
+        }
+        try log.close()
+        try StoredLayout.write(plan.layout, in: directory, fileSystem)
+    }
+}
+
+/// The folder of a node that is down, locked.
+private struct SurvivorFolder {
+    let identity: NodeIdentity
+    let layout: ClusterLayout
+    let fileSystem: PosixFileSystem
+    let replicas: ReplicaFolders
+    private let configuration: NodeConfiguration
+    private let lock: any FileLock
+    private let background = ThreadBackgroundExecutor(flushThreads: 1, compactionThreads: 1)
+
+    var directory: String { configuration.dataDirectory }
+
+    init(_ configuration: NodeConfiguration) throws {
         let plain = PosixFileSystem()
         let directory = configuration.dataDirectory
         guard let identity = try NodeIdentity.read(in: directory, plain) else {
@@ -63,92 +123,55 @@ public struct NodeRecovery {
         try identity.requireLevel(atMost: configuration.newestLevel, directory)
         self.configuration = configuration
         self.identity = identity
-        node = identity.node
-        cluster = identity.cluster
         fileSystem = PosixFileSystem(keyring: try configuration.openKeyring(on: plain))
-        let layout = try StoredLayout.read(in: directory, plain) ?? configuration.layout
-        self.layout = layout
-        lost = layout.nodes.map(\.id).filter { $0 != identity.node }
+        layout = try StoredLayout.read(in: directory, plain) ?? configuration.layout
+        replicas = ReplicaFolders(in: "\(directory)/groups", plain)
+    }
+
+    func report(mark: UInt64) throws -> SurvivorReport {
         let logs = Dictionary(
             uniqueKeysWithValues: try SharedLog.summaries(in: "\(directory)/raft", fileSystem: fileSystem)
                 .map { ($0.group, $0) })
-        replicas = try layout.groups.map { group in
-            let others = Set(group.voters + group.founders).subtracting([identity.node]).sorted()
-            let folder = "\(directory)/groups/\(group.id.rawValue)"
-            let isHere = try plain.exists(folder)
-            let log = isHere ? logs[group.id] : nil
-            var problem = log?.damage
-            if isHere, let damage = try DataGroup.notedDamage(in: folder, plain) {
-                problem = "its tablet is damaged: \(damage)"
-            } else if group.id == .meta, !isHere {
-                problem = "the meta group has no replica here, and without it no collection can be found"
+        var report = SurvivorReport(node: identity.node, link: identity.link, mark: mark, layout: layout, replicas: [:])
+        for group in layout.groups { report.replicas[group.id] = try replica(of: group, logs[group.id]) }
+        return report
+    }
+
+    /// The replica as its host would take it up.
+    private func replica(of group: GroupDescription, _ log: GroupLogSummary?) throws -> SurvivorReport.Replica {
+        var replica = SurvivorReport.Replica()
+        if try replicas.staysOpen(group.id) {
+            let tablet = try tablet(of: group.id)
+            replica.last = max(log?.last ?? .zero, tablet.applied)
+            replica.problem = tablet.damage.map { "its tablet is damaged: \($0)" } ?? log?.damage
+            if replica.problem == nil, let log, tablet.applied.index < log.base.index {
+                replica.problem = "its tablet is older than its log"
             }
-            return Replica(
-                group: group.id, others: others, last: isHere ? log?.last ?? .zero : nil,
-                committed: isHere ? log?.committed ?? .zero : nil, problem: problem)
+            let logged = log?.configuration.flatMap { $0.position > tablet.applied ? $0.members : nil }
+            let founders = try replicas.isNewcomer(group.id) ? [] : group.founders
+            replica.configuration = logged ?? tablet.configuration ?? Configuration(voters: founders)
         }
+        let promise = replicas.promise(in: group.id)
+        replica.votingPosition = max(replica.last, promise.last)
+        replica.term = max(log?.term ?? .zero, log?.last.term ?? .zero, replica.last.term, promise.term)
+        return replica
     }
 
-    /// Whether the layout has a node besides this one; a node that is alone has nothing to recover from.
-    public var isAlone: Bool { lost.isEmpty && layout.groups.allSatisfy { $0.voters == [node] } }
-
-    /// Begins the cluster's next life on this node alone. Groups without a replica here begin empty.
-    ///
-    /// - Throws: ``ConfigurationError`` when a group cannot be recovered from this folder, before anything is changed; what
-    ///   the file system and the log say.
-    public func carryOut() throws {
-        if let replica = replicas.first(where: { $0.problem != nil }) {
-            throw ConfigurationError(
-                key: "node.data",
-                problem: "group \(replica.group.rawValue) cannot be recovered from \(directory): \(replica.problem!)",
-                fix: "recover another survivor")
-        }
-        guard let alone = layout.recovered(on: node) else {
-            throw ConfigurationError(
-                key: "node.data", problem: "node \(node.rawValue) was removed from the cluster",
-                fix: "recover another survivor")
-        }
-        let applied = try openTablets()
-        var identity = identity
-        identity.life = identity.life.next(mark: UInt64.random(in: 1 ... .max))
-        identity.acquaintances = [:]
-        try identity.write(in: directory, fileSystem)
-        try StoredLayout.write(alone, in: directory, fileSystem)
-        let log = try SharedLog.open(directory: "\(directory)/raft", fileSystem: fileSystem)
-        for replica in replicas {
-            try log.makeSoleVoter(
-                node, of: replica.group, applied: applied[replica.group] ?? .zero, mayBeginEmpty: replica.last == nil)
-        }
-        try log.close()
-        lock.release()
-    }
-
-    /// Opens the tablet of each group, which makes those that are not here, and says what it has applied.
-    private func openTablets() throws -> [GroupID: LogPosition] {
-        let background = ThreadBackgroundExecutor(flushThreads: 1, compactionThreads: 1)
+    /// Opens a group's tablet as a start does, which makes it if it is not here, and says what it has applied.
+    func tablet(of group: GroupID) throws -> (applied: LogPosition, configuration: Configuration?, damage: String?) {
         var options = EngineOptions()
         options.wal = configuration.tabletsHaveWAL ? .enabled : .disabled
-        let settled = options
-        let fileSystem = fileSystem
-        var applied: [GroupID: LogPosition] = [:]
-        for replica in replicas {
-            let tablet = try DataGroup(
-                group: replica.group, node: node, directory: "\(directory)/groups/\(replica.group.rawValue)",
-                fileSystem: fileSystem, clock: StoppedClock(),
-                openEngine: {
-                    try Engine.open(directory: $0, fileSystem: fileSystem, options: settled, background: background)
-                })
-            if let damage = tablet.damage {
-                throw ConfigurationError(
-                    key: "node.data",
-                    problem:
-                        "group \(replica.group.rawValue) cannot be recovered from \(directory): its tablet is damaged: \(damage)",
-                    fix: "recover another survivor")
-            }
-            applied[replica.group] = LogPosition(term: tablet.appliedTerm, index: tablet.appliedIndex)
-            try tablet.close()
-        }
-        return applied
+        let tablet = try DataGroup(
+            group: group, node: identity.node, directory: replicas.path(of: group), fileSystem: fileSystem,
+            clock: StoppedClock(),
+            openEngine: { [options, fileSystem, background] in
+                try Engine.open(directory: $0, fileSystem: fileSystem, options: options, background: background)
+            })
+        let applied = LogPosition(term: tablet.appliedTerm, index: tablet.appliedIndex)
+        let members = tablet.appliedConfiguration.flatMap { Configuration(decoding: $0[...]) }
+        let damage = tablet.damage
+        try tablet.close()
+        return (applied, members, damage)
     }
 }
 

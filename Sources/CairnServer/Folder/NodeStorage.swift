@@ -19,6 +19,7 @@ import NIOPosix
 /// NODE_ID         which node of which cluster the folder belongs to
 /// layout          the cluster's nodes and where replicas belong, once that changed since the beginning
 /// keyring         the data keys, where data is encrypted
+/// headroom        room for a start on a full disk
 /// raft/           segments of the log of all groups
 /// groups/GROUP/   a replica: its tablet, and snapshots on their way in or out
 /// groups/GROUP.left  what a replica that moved away had promised
@@ -33,6 +34,7 @@ final class NodeStorage: Sendable {
     let dataKeys: DataKeyUpkeep?
     private let folders: ReplicaFolders
     private let lock: any FileLock
+    private let headroom: Headroom
     private let log: SharedLog
     private let writer: LogWriter
     private let background: ThreadBackgroundExecutor
@@ -55,15 +57,17 @@ final class NodeStorage: Sendable {
     /// Bytes of the block cache and of the memtables.
     var heldBytes: Int { cache.usedBytes + memory.memtableBytes + memory.spareBytes }
 
-    /// Gives memory back that memtables have left unused, on another thread: it may be a hundred megabytes.
+    /// Takes the headroom again once the disk has room, and gives memory back that memtables have left unused. Both on
+    /// another thread: each may be a hundred megabytes.
     func everySecond() {
+        if !headroom.isHeld { NIOThreadPool.singleton.submit { [headroom] _ in headroom.take() } }
         guard memory.spareBytes > 0 else { return }
         NIOThreadPool.singleton.submit { [memory] _ in memory.everySecond() }
     }
 
     private init(
         configuration: NodeConfiguration, identity: NodeIdentity, fileSystem: any FileSystem, lock: any FileLock,
-        log: SharedLog, logger: Logger
+        headroom: Headroom, log: SharedLog, logger: Logger
     ) throws(FileError) {
         self.configuration = configuration
         self.identity = identity
@@ -75,6 +79,7 @@ final class NodeStorage: Sendable {
                 $0, directory: configuration.dataDirectory, fileSystem: fileSystem, log: log, logger: logger)
         }
         self.lock = lock
+        self.headroom = headroom
         self.log = log
         self.logger = logger
         writer = LogWriter(log)
@@ -106,6 +111,7 @@ final class NodeStorage: Sendable {
         let directory = configuration.dataDirectory
         try plain.createDirectory(directory)
         let lock = try lock(directory, on: plain)
+        let headroom = Headroom(in: directory, reserveBytes: UInt64(configuration.spaceReserveBytes))
         var founder = NodeIdentity(configuration)
         // Until a peer says otherwise, a new cluster is of one build.
         founder.sharedRules = Collation.rulesVersion
@@ -125,8 +131,8 @@ final class NodeStorage: Sendable {
         let log = try SharedLog.open(directory: "\(directory)/raft", fileSystem: fileSystem, options: logOptions)
         try ReplicaFolders(in: "\(directory)/groups", fileSystem).finishLeaving(log)
         let storage = try NodeStorage(
-            configuration: configuration, identity: identity, fileSystem: fileSystem, lock: lock, log: log,
-            logger: logger)
+            configuration: configuration, identity: identity, fileSystem: fileSystem, lock: lock, headroom: headroom,
+            log: log, logger: logger)
         do { try storage.dataKeys?.dropUnused() } catch {
             logger.warning("unused data keys cannot be dropped", metadata: ["reason": "\(error)"])
         }
@@ -156,6 +162,8 @@ final class NodeStorage: Sendable {
         options.cluster = identity.link.number
         options.raft.heartbeatInterval = .milliseconds(configuration.heartbeatMilliseconds)
         options.raft.electionTimeout = .milliseconds(configuration.electionTimeoutMilliseconds / 2)
+        // That of the default timeout, and no setting: a node keeps it after a restart with any other.
+        options.raft.promiseMax = .milliseconds(500)
         // One entry may have a document of 16 MiB three times: as it is stored, and before and after for a stream.
         options.raft.entryBytesMax = PeerCodec.entryBytesMax
         options.raft.uncommittedBytesMax = 2 * PeerCodec.entryBytesMax

@@ -1,6 +1,7 @@
 import CairnSharding
 import Glibc
 import NIOCore
+import Synchronization
 
 /// The clocks of a node, read afresh each time, and the timers of one event loop.
 final class LoopClock: RouterClock {
@@ -25,8 +26,25 @@ final class LoopClock: RouterClock {
 
     var wallMilliseconds: Int64 { Self.wallMilliseconds }
 
-    /// Milliseconds since 1970 by the wall clock.
+    /// The time that is trusted, less the monotonic clock; 0 in a process that has no ``NodeClock``.
+    private static let trustedBase = Atomic<Int64>(0)
+
+    /// Milliseconds since 1970: by the system's wall clock, unless that has left the trusted time.
     static var wallMilliseconds: Int64 {
+        let (system, base) = (systemMilliseconds, trustedBase.load(ordering: .relaxed))
+        let trusted = base + monotonicMilliseconds
+        return base == 0 || abs(system - trusted) <= ClockOffsets.toleranceMilliseconds ? system : trusted
+    }
+
+    /// Trusts the time that is so many milliseconds ahead of the system's wall clock now.
+    static func trust(offset: Int64) {
+        trustedBase.store(systemMilliseconds + offset - monotonicMilliseconds, ordering: .relaxed)
+    }
+
+    static var monotonicMilliseconds: Int64 { Int64(monotonicNanoseconds / 1_000_000) }
+
+    /// Milliseconds since 1970 by the system's wall clock, right or wrong.
+    static var systemMilliseconds: Int64 {
         var time = timespec()
         // Safety: `time` lives through the call, which fills it.
         unsafe clock_gettime(CLOCK_REALTIME, &time)

@@ -54,7 +54,7 @@ extension NodeLoop {
                     logger.notice("a collection had outgrown its group and is spread now", metadata: metadata)
                 } catch {
                     pause = max(pause, Self.longPauseNanoseconds, 9 * (clock.nanoseconds - began))
-                    metadata["reason"] = "\(error)"
+                    metadata["reason"] = "\(shared.reason(forLog: error))"
                     logger.notice(
                         "a collection stays in the group that it has outgrown until the next try", metadata: metadata)
                 }

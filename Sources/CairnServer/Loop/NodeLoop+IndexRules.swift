@@ -34,7 +34,7 @@ extension NodeLoop {
                     shared.logger.notice("indexes were rebuilt by this build's rules", metadata: metadata)
                 } catch {
                     pause = 15_000_000_000
-                    metadata["reason"] = "\(error)"
+                    metadata["reason"] = "\(shared.reason(forLog: error))"
                     shared.logger.notice("indexes of other rules wait for the next try", metadata: metadata)
                 }
             }

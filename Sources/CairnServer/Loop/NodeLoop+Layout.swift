@@ -125,6 +125,7 @@ extension NodeLoop {
                 if let stored { adoptEverywhere(stored) }
                 if replicas.groups[.meta]?.role.isLeader == true {
                     try await router.restore(shared.layout, over: stored, deadline: clock.nanoseconds + 2_000_000_000)
+                    await reviewRequirements()
                 }
             } catch {
                 // The meta group has no leader that could be found; the next second is another one.
@@ -138,6 +139,12 @@ extension NodeLoop {
     /// Makes a newer layout durable, and then what the whole node goes by.
     func adoptEverywhere(_ layout: ClusterLayout) {
         guard layout.version > shared.layout.version, let storage, let peers else { return }
+        do throws(ConfigurationError) { try layout.requirements.check(shared.configuration.protections) } catch {
+            // With the layout in its folder, the next start is refused before a port is open.
+            try? storage.store(layout)
+            shared.logger.critical("the node ends", metadata: ["reason": "\(error)"])
+            fatalExit()
+        }
         do { try storage.store(layout) } catch {
             shared.logger.error("the cluster's layout cannot be written", metadata: ["reason": "\(error)"])
             return
@@ -145,7 +152,43 @@ extension NodeLoop {
         guard shared.adopt(layout) else { return }
         shared.logger.info("the cluster has a new layout", metadata: ["version": "\(layout.version)"])
         peers.adopt(layout)
+        peers.announce()
         for loop in siblings { loop.onLoop { $0.adopt(layout) } }
+    }
+
+    /// A peer that runs has dialed a node by this time after the node's start.
+    private static let dialedWithinNanoseconds: UInt64 = 5_000_000_000
+
+    /// Has the cluster require what all its nodes have. On the node's first loop.
+    ///
+    /// A node that has been down since before this one began is not waited for: the cluster is closed without it. One
+    /// of an older level is, because it neither says what it has nor keeps to requirements.
+    func reviewRequirements() async {
+        guard let router, let peers, let storage, shared.configuration.newestLevel >= .safeguards else { return }
+        let layout = shared.layout
+        let hasJustBegun = clock.nanoseconds < shared.startedAtNanoseconds + Self.dialedWithinNanoseconds
+        var common = shared.configuration.protections
+        for node in layout.nodes where node.id != shared.configuration.node && node.state != .lost {
+            if let protections = storage.acquaintances.protections(of: node.id) {
+                common.formIntersection(protections)
+            } else if hasJustBegun || peers.lastHeard(node.id) != nil {
+                return
+            }
+        }
+        let change = LayoutChange.observe(common)
+        guard (try? layout.applying(change)) != layout,
+            let next = try? await router.changeLayout(change, deadline: clock.nanoseconds + 5_000_000_000)
+        else { return }
+        adoptEverywhere(next)
+        shared.logger.notice(
+            "the cluster requires of every node what all have now",
+            metadata: ["required": "\(next.requirements.required.inOrder.map(\.rawValue).joined(separator: ","))"])
+    }
+
+    /// ``reviewRequirements()`` for a caller on any loop, or on none.
+    func settleRequirements() async {
+        guard index == 0 else { return await siblings[0].settleRequirements() }
+        await withTaskExecutorPreference(tasks) { await reviewRequirements() }
     }
 
     /// Who was heard of so recently is there.

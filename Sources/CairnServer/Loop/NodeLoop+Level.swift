@@ -17,6 +17,7 @@ extension NodeLoop {
             shared.logger.error("the cluster's new level cannot be written", metadata: ["reason": "\(error)"])
         }
         adopt(peers.levels.level)
+        host?.peersReadPromises = peers.levels.level >= .safeguards
         for group in replicas.groupsInOrder { group.clusterLevel = peers.levels.level }
     }
 }

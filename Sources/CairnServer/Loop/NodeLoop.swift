@@ -26,6 +26,8 @@ actor NodeLoop: LoopActor {
     nonisolated let shared: NodeShared
     /// How long the turns of the loop took.
     nonisolated let turns = HoldHistogram()
+    /// Those of its router.
+    nonisolated let openSessions = OpenSessions()
     /// When its groups were last told the time; the greatest value while they do not need it.
     nonisolated let tickedAt = Atomic<UInt64>(.max)
     nonisolated var unownedExecutor: UnownedSerialExecutor { unsafe eventLoop.executor.asUnownedSerialExecutor() }
@@ -103,6 +105,7 @@ actor NodeLoop: LoopActor {
         }
         reports = LoopReports(self)
         router?.reports = reports
+        router?.openSessions = openSessions
         seconds = eventLoop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { [weak self] _ in
             self?.assumeIsolated { $0.everySecond() }
         }
@@ -126,6 +129,7 @@ actor NodeLoop: LoopActor {
         self.transport = transport
         let host = try storage.makeHost(on: self, transport: transport)
         replicas.host = host
+        host.peersReadPromises = peers.levels.level >= .safeguards
         host.isTurnOver = { [clock] in clock.isTurnOver }
         let logger = shared.logger
         host.onGroupFailure = { error in
@@ -217,6 +221,8 @@ actor NodeLoop: LoopActor {
         storage?.spareProcessors.areThere = replicas.backgroundPace.hasIdleProcessors
         router?.tick()
         followLevel()
+        if index == 0 { peers?.compareClocks() }
+        host?.declinesOffices = shared.clock.isSkewed
         replicas.everySecond()
         runErrandsOfTransactions()
         keepReplicas()
@@ -267,6 +273,9 @@ actor NodeLoop: LoopActor {
             return answer(.failure(.error(error)))
         }
         let owner = loops[Int(group.rawValue) % loops.count]
+        if SessionSelection.isAsked(by: request) {
+            return owner.onLoop { $0.endSessionsOfNode(askedBy: request) { answer(.reply(GroupReply())) } }
+        }
         owner.onLoop {
             $0.replicas.execute(request, in: group) { result in
                 switch result {

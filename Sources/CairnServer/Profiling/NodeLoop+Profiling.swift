@@ -46,8 +46,9 @@ extension NodeLoop {
         var record = OperationRecord.make(
             request, specification, reply: reply, on: connection, milliseconds: elapsed / 1_000_000,
             endedAt: clock.wallMilliseconds, planSummary: asksForPlan ? await planSummary(of: request, command) : nil)
-        if shared.configuration.redactsLog { record = OperationRecord.redacted(record) }
+        if shared.configuration.redactsLog == true { record = OperationRecord.redacted(record) }
         guard shared.profiler.add(record, of: request.database, interest) else { return }
+        if !shared.logsValues { record = OperationRecord.redacted(record) }
         var metadata: Logger.Metadata = [
             "ns": "\(request.recordedNamespace(specification))", "durationMillis": "\(elapsed / 1_000_000)",
             "planSummary": "\(record["planSummary"]?.stringValue ?? "-")",

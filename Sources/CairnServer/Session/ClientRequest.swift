@@ -46,6 +46,17 @@ final class ClientRequest: Sendable {
         command = commands[first]
     }
 
+    /// What drivers send before they know that a server has `OP_MSG`.
+    private static let handshake = ["hello", "isMaster", "buildInfo", "saslStart", "saslContinue", "authenticate"]
+
+    /// Holds an `OP_QUERY` to the handshake, and to the one database that its header names.
+    func checkEnvelope() throws(QueryError) {
+        guard envelope.isQuery else { return }
+        guard body["$db"] == nil else { throw QueryError(ErrorCode(40621), "$db is not allowed in OP_QUERY requests") }
+        guard !Self.handshake.contains(command?.name ?? "") else { return }
+        throw QueryError(ErrorCode(352), "Unsupported OP_QUERY command: \(name). Use a driver that sends OP_MSG")
+    }
+
     /// The body as reports and logs may show it.
     var shownBody: Document {
         guard command?.specification.traits.contains(.secret) == true else { return body }

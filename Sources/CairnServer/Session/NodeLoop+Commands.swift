@@ -13,24 +13,26 @@ extension NodeLoop {
         _ request: ClientRequest, checked: Result<GenericArguments, QueryError>? = nil, on connection: ClientConnection
     ) async -> Document? {
         guard let command = request.command else {
+            do { try request.checkEnvelope() } catch { return Router.errorReply(error) }
             return Router.errorReply(QueryError(.commandNotFound, "no such command: '\(request.name)'"))
         }
         shared.counters.count(
             command.specification.kind, documents: request.sequences.first?.documents.count ?? 1)
-        let generic: GenericArguments
+        let admission: Admission
         do throws(QueryError) {
             do throws(QueryError) {
-                generic = try admit(request, as: command, checked: checked, on: connection)
+                admission = try admit(request, as: command, checked: checked, on: connection)
             } catch  where error.code == .unauthorized && connection.login.account != nil {
                 // The right may have been granted a moment ago, at another node.
                 await readUsers()
-                generic = try admit(request, as: command, checked: checked, on: connection)
+                admission = try admit(request, as: command, checked: checked, on: connection)
             }
         } catch {
             let reply = Router.errorReply(error)
             if error.code == .unauthorized { await audit(.refusal, request, command, reply: reply, on: connection) }
             return reply
         }
+        let (generic, clearance) = admission
         if generic.wantsHelp {
             return ["help": .string(BSONString("help for: \(command.name) \(command.help)")), "ok": .double(1)]
         }
@@ -56,11 +58,14 @@ extension NodeLoop {
         let start = NIODeadline.now()
         var reply =
             if let log = shared.audit {
-                await carryOut(command, request, on: connection, keeping: log)
+                await carryOut(command, request, clearance, on: connection, keeping: log)
             } else {
-                await carryOut(command, request, on: connection)
+                await carryOut(command, request, clearance, on: connection)
             }
         await profile(request, command, reply: reply, since: start, on: connection)
+        if command.specification.effect == .administers, reply["ok"]?.isTruthy == true {
+            await forgetUses(ofDroppedBy: request)
+        }
         if command.isWrite, let shortfall = generic.writeConcern?.shortfall(replicas: shared.layout.replicas),
             reply["ok"]?.isTruthy == true
         {
@@ -72,31 +77,51 @@ extension NodeLoop {
         return reply
     }
 
+    /// What the door has read of a request, and what that may reach; no clearance where nobody is held to rights.
+    typealias Admission = (generic: GenericArguments, clearance: Clearance?)
+
     /// The one door: no request of the client port is carried out unless it has passed here.
     ///
     /// - Parameter checked: what ``ClientRequest/check(as:)`` says, if it was asked before.
     func admit(
         _ request: ClientRequest, as command: Command, checked: Result<GenericArguments, QueryError>?,
         on connection: ClientConnection
-    ) throws(QueryError) -> GenericArguments {
+    ) throws(QueryError) -> Admission {
+        try request.checkEnvelope()
         if shared.users.mode == .require { try requireLogin(for: command, request, on: connection) }
         if request.envelope.compressor != nil { try checkCompression(of: request, as: command, on: connection) }
         if shared.standing.isAside { try refuseWhileAside(command) }
         let generic = if let checked { try checked.get() } else { try request.check(as: command) }
+        if shared.clock.isSkewed { try refuseWhileSkewed(command, request, generic) }
         if generic.isInTransaction, !command.isRouted, !command.specification.traits.contains(.transactional) {
             throw QueryError(
                 .operationNotSupportedInTransaction, "Cannot run '\(command.name)' in a multi-document transaction.")
         }
-        if let account = heldAccount(on: connection) { try authorize(request, as: command, by: account) }
-        return generic
+        guard let account = heldAccount(on: connection) else { return (generic, nil) }
+        return (generic, try authorize(request, as: command, by: account))
+    }
+
+    /// Sends a driver to another node, by the code and the labels of a member that is recovering. Cursors and
+    /// transactions that are open here come to their ends.
+    private func refuseWhileSkewed(
+        _ command: Command, _ request: ClientRequest, _ generic: GenericArguments
+    ) throws(QueryError) {
+        let goesOn =
+            command.name == "getMore" || command.name == "killCursors"
+            || generic.isInTransaction && request.body["startTransaction"] == nil
+        let isHello = command.name == "hello" || command.name == "isMaster"
+        guard isHello || command.isRouted && !goesOn, let refusal = shared.clock.refusal else { return }
+        let label: Value = generic.isInTransaction ? "TransientTransactionError" : "RetryableWriteError"
+        throw QueryError(.notPrimaryOrSecondary, refusal, details: ["errorLabels": [label]])
     }
 
     private func carryOut(
-        _ command: Command, _ request: ClientRequest, on connection: ClientConnection, keeping log: AuditLog
+        _ command: Command, _ request: ClientRequest, _ clearance: Clearance?, on connection: ClientConnection,
+        keeping log: AuditLog
     ) async -> Document {
         let made = ImplicitCollections()
         let reply = await ImplicitCollections.$current.withValue(made) {
-            await carryOut(command, request, on: connection)
+            await carryOut(command, request, clearance, on: connection)
         }
         for name in made.names {
             await log.add(
@@ -111,7 +136,7 @@ extension NodeLoop {
     }
 
     private func carryOut(
-        _ command: Command, _ request: ClientRequest, on connection: ClientConnection
+        _ command: Command, _ request: ClientRequest, _ clearance: Clearance?, on connection: ClientConnection
     ) async -> Document {
         switch command.action {
         case .groupCall:
@@ -121,14 +146,13 @@ extension NodeLoop {
             var routed: ClientCommand
             do throws(QueryError) {
                 routed = try ClientCommand(
-                    declaration, body: request.body, sequences: request.sequences.map { ($0.name, $0.documents) })
+                    declaration, database: request.database, body: request.body,
+                    sequences: request.sequences.map { ($0.name, $0.documents) })
             } catch {
                 return Router.errorReply(error)
             }
             routed.unreadable = request.unreadable
-            if let account = connection.login.account {
-                routed.attribute(to: account, isHeld: heldAccount(on: connection) != nil)
-            }
+            routed.attribute(to: connection.login.account, within: clearance)
             let reply = await route(routed)
             if case .int32(let count)? = reply["n"] { connection.lastWriteCount = count }
             return reply
@@ -152,6 +176,7 @@ extension ClientRequest {
     /// Looks at the arguments that every command takes, and at the fields and types of those that this one takes.
     func check(as command: Command) throws(QueryError) -> GenericArguments {
         if body.byteCount > Namespace.handledBytesMax { try checkNames() }
+        try RepeatedFields.refuse(in: body, sequences, of: body.first?.name ?? "")
         let generic = try GenericArguments(body)
         try generic.checkStability(of: name, isStable: command.specification.traits.contains(.stable), body)
         try command.fields.check(body, sequences, of: command.name, isStrict: generic.isStrict)

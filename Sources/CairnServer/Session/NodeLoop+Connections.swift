@@ -204,7 +204,7 @@ extension NodeLoop {
             guard envelope.expectsReply, !connection.isClosed else { return nil }
             let reply = Router.errorReply(QueryError(.invalidBSON, "\(problem)"))
             write(
-                envelope.encode(reply, appendix: clusterTime, requestID: sessions.nextRequestID()),
+                envelope.encode(reply, appendix: times(for: reply), requestID: sessions.nextRequestID()),
                 to: connection)
         }
         return nil

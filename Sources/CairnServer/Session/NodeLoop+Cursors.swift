@@ -11,10 +11,12 @@ extension NodeLoop {
     func route(_ command: ClientCommand) async -> Document {
         if siblings.count > 1 {
             // A session's connections may be on any loops, and its transaction is on one. So are its cursors then.
-            if let session = command.session, command.body["autocommit"] != nil {
+            // A retryable write goes there too while the transaction is open, because it ends that.
+            if let session = command.session {
                 let home = siblings[Int(session.sessionLow % UInt64(siblings.count))]
-                guard home !== self else { return await runHere(command) }
-                return await carryOut(command, on: home)
+                if command.body["autocommit"] != nil || command.sessionID.map(home.openSessions.contains) == true {
+                    return home === self ? await runHere(command) : await carryOut(command, on: home)
+                }
             }
             switch command.name {
             case "getMore":
@@ -125,14 +127,26 @@ extension NodeLoop {
         }
     }
 
-    /// Clients have ended sessions: what is open or runs in them ends too, and nobody hears of them any more.
+    /// Clients have ended sessions: what is open or runs in them on this node ends too.
     ///
-    /// - Parameters:
-    ///   - ids: those sessions; nil for all.
-    ///   - users: whose they have to be; nil for anybody's.
-    ///   - connection: the one that asked for it, whose command goes on.
-    func endSessions(_ ids: [Binary]?, of users: Set<Name>?, besides connection: ConnectionID) async {
-        func isMeant(_ user: Name?) -> Bool { users.map { user.map($0.contains) ?? false } ?? true }
+    /// - Parameter connection: the one that asked for it, whose command goes on.
+    func endSessionsOfNode(_ selection: SessionSelection, besides connection: ConnectionID? = nil) async {
+        for (number, share) in selection.shares.enumerated() {
+            if number > 0 { await clock.waitForOthers() }
+            for loop in siblings { await loop.endSessions(share, besides: connection) }
+        }
+    }
+
+    /// The same for a request of another node or of a router.
+    func endSessionsOfNode(askedBy request: GroupRequest, then answer: @escaping @Sendable () -> Void) {
+        Task.immediate(executorPreference: tasks) {
+            await endSessionsOfNode(await LargeMessages.apart { SessionSelection(request) })
+            answer()
+        }
+    }
+
+    private func endSessions(_ selection: SessionSelection, besides connection: ConnectionID?) async {
+        let (ids, isMeant) = (selection.ids, selection.includes)
         sessions.recentSessions.end(ids, where: isMeant)
         router?.abortTransactions(ofSessions: ids, where: isMeant)
         let ended = ids.map(Set.init)

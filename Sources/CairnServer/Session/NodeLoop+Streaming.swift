@@ -22,7 +22,7 @@ extension NodeLoop {
             let following = request.following(reply)
             let next = connection.isWritable ? following : nil
             if next == nil, following?.streamedCursor != nil { connection.pausedStream = following }
-            let appendix = clusterTime
+            let appendix = times(for: reply)
             if reply.byteCount > LargeMessages.byteCount {
                 let size = Self.bytesToMake(reply)
                 noteLongAnswer(of: size, to: request)

@@ -43,6 +43,8 @@ final class HandshakePace: ChannelInboundHandler, RemovableChannelHandler {
     func end() {
         guard let context else { return }
         passOn()
+        // A handler that is removed passes nothing on, and those behind it have yet to hear that the channel has ended.
+        guard context.channel.isActive else { return }
         context.pipeline.syncOperations.removeHandler(context: context, promise: nil)
     }
 

@@ -4,7 +4,6 @@ import CairnClient
 import Foundation
 import Logging
 import NIOCore
-import NIOSSL
 import Synchronization
 
 /// A node's TLS: what its files hold now, and who is connected with which certificate.
@@ -15,7 +14,7 @@ final class NodeTLS: Sendable {
     private struct State {
         var sources: TLSSources?
         var material: TLSMaterial?
-        var connections: [ObjectIdentifier: (channel: any Channel, certificate: CertificateFacts)] = [:]
+        var connections: [ObjectIdentifier: (channel: any Channel, chain: [CertificateFacts])] = [:]
     }
 
     private let configuration: NodeConfiguration
@@ -42,14 +41,18 @@ final class NodeTLS: Sendable {
         let sources = try TLSSources(configuration.tlsFiles)
         guard sources != state.withLock({ $0.sources }) else { return false }
         let material = try TLSMaterial(sources, for: configuration)
-        let (isFirst, revoked) = state.withLock { state in
-            defer { (state.sources, state.material) = (sources, material) }
-            return (
-                state.material == nil,
-                state.connections.values.filter { material.revoked.contains($0.certificate.serialNumber) }
-            )
+        if let former = self.material?.own, let missing = material.own?.hostMissing(after: former, of: configuration) {
+            throw sources.refusal(
+                "security.certificate", "it is not for \(missing), as the one before it is",
+                "make one with 'cairn cert node' and this node's hosts")
         }
-        for (channel, _) in revoked { channel.close(promise: nil) }
+        let (isFirst, connections) = state.withLock { state in
+            defer { (state.sources, state.material) = (sources, material) }
+            return (state.material == nil, state.connections.values)
+        }
+        for (channel, chain) in connections where material.revoked.first(in: chain) != nil {
+            channel.close(promise: nil)
+        }
         if !isFirst { logger.notice("the files for TLS were read anew") }
         return true
     }
@@ -99,34 +102,43 @@ final class NodeTLS: Sendable {
 
     /// The certificate that the other end of a connection has shown.
     func certificate(of channel: any Channel) -> CertificateFacts? {
-        state.withLock { $0.connections[ObjectIdentifier(channel)]?.certificate }
+        state.withLock { $0.connections[ObjectIdentifier(channel)]?.chain.first }
     }
 
     /// For a connection to a peer; nil where those are in the clear.
     var forCallingPeers: Connector.TLS? {
         guard configuration.peerMode == .prefer || configuration.peerMode == .require else { return nil }
-        guard let context = material?.forPeers?.calling else {
+        guard let material, let context = material.forPeers?.calling else {
             preconditionFailure("a peer is called before TLS is loaded")
         }
-        return Connector.TLS(context) { [self] in try admit($0, on: $1, asNode: true) }
+        return Connector.TLS(context, trust: material.trust) { [self] in try admit($0, on: $1, asNode: true) }
     }
 
-    /// Looks at what TLS does not: revocation, and whether a peer's certificate is a node's.
-    func admit(_ shown: NIOSSLCertificate?, on channel: any Channel, asNode: Bool) throws {
-        let certificate = try shown.map { try CertificateFacts(der: try $0.toDERBytes()) }
+    /// Refuses a verified chain of which a link is revoked, and a peer whose certificate is not a node's.
+    func admit(_ chain: [CertificateFacts], on channel: any Channel, asNode: Bool) throws {
+        let certificate = chain.first
         let id = ObjectIdentifier(channel)
         try state.withLock { state in
             guard let material = state.material else { preconditionFailure("a handshake before TLS is loaded") }
             if asNode, !material.hasSharedKey, material.own.map({ certificate?.isOfNode(beside: $0) == true }) != true {
                 throw CertificateError("\(certificate?.subject.debugDescription ?? "it") is no node of this cluster")
             }
-            guard let certificate else { return }
-            guard !material.revoked.contains(certificate.serialNumber) else {
-                throw CertificateError("the certificate of \(certificate.subject.debugDescription) is revoked")
+            if let revoked = material.revoked.first(in: chain) {
+                throw CertificateError("the certificate of \(revoked.subject.debugDescription) is revoked")
             }
-            state.connections[id] = (channel, certificate)
+            if certificate != nil { state.connections[id] = (channel, chain) }
         }
         guard certificate != nil else { return }
         channel.closeFuture.whenComplete { [self] _ in state.withLock { $0.connections[id] = nil } }
+    }
+}
+
+extension CertificateFacts {
+    /// A host by which a node could not be reached any more with this certificate; nil when there is none.
+    fileprivate func hostMissing(after former: CertificateFacts, of configuration: NodeConfiguration) -> String? {
+        let needed = configuration.hosts.filter(former.names)
+        guard needed.isEmpty else { return needed.first { !names($0) } }
+        // The node is reached by a name that it is not told, as behind a load balancer.
+        return former.hosts.contains { hosts.contains($0) || names($0) } ? nil : former.hosts.first
     }
 }

@@ -1,3 +1,4 @@
+import CairnCertificates
 import CairnClient
 import CairnSecurity
 import Logging
@@ -15,7 +16,7 @@ final class TLSDoor: Sendable {
     private static let handshakeTime = TimeAmount.seconds(10)
     /// Connections that have not shown who they are. One more ends the oldest, so strangers cannot use up the node's
     /// descriptors, and cannot keep out a peer whose handshake is quick. The client port has a limit of its own.
-    private static let pendingMax = 256
+    private let pendingMax = min(256, FileDescriptorLimit.reservedCount / 4)
 
     private let port: Port
     private let mode: TLSMode
@@ -27,7 +28,7 @@ final class TLSDoor: Sendable {
     /// Nil where there is nothing to keep out.
     init?(_ port: Port, _ shared: NodeShared) {
         mode = port == .peer ? shared.configuration.peerMode : shared.configuration.tls
-        guard mode != .off || port == .http && shared.users.mode == .require else { return nil }
+        guard mode != .off || port == .http else { return nil }
         (self.port, tls, logger) = (port, shared.tls, shared.logger)
     }
 
@@ -42,7 +43,7 @@ final class TLSDoor: Sendable {
         guard port != .client else { return }
         let oldest = pending.withLock { pending in
             pending[ObjectIdentifier(channel)] = channel
-            return pending.count > Self.pendingMax ? pending.removeFirst().value : nil
+            return pending.count > pendingMax ? pending.removeFirst().value : nil
         }
         oldest?.close(promise: nil)
         channel.closeFuture.whenComplete { [self] _ in pending.withLock { $0[ObjectIdentifier(channel)] = nil } }
@@ -70,14 +71,14 @@ final class TLSDoor: Sendable {
         guard let material = tls.material,
             let secrets = port == .peer ? material.forPeers?.accepting : material.forClients
         else { preconditionFailure("a port is open before TLS is loaded") }
-        let handshake = Handshake(timeout: Self.handshakeTime) { [self] in
+        let handshake = Handshake(timeout: Self.handshakeTime, trust: material.trust, of: .client) { [self] in
             try tls.admit($0, on: channel, asNode: port == .peer)
         } completion: { [self] failure in
             if failure == nil { pace?.end() }
             if let failure { log(refusal: "TLS: \(failure)", of: remote) } else { settle(channel) }
         }
-        try context.pipeline.syncOperations.addHandlers(
-            [NIOSSLServerHandler(context: secrets), handshake], position: .after(context.handler))
+        let handler = NIOSSLServerHandler(context: secrets, customVerificationCallback: handshake.verify)
+        try context.pipeline.syncOperations.addHandlers([handler, handshake], position: .after(context.handler))
     }
 
     private final class FirstBytes: ChannelInboundHandler, RemovableChannelHandler {

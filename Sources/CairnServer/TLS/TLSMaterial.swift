@@ -2,6 +2,7 @@ import CairnCertificates
 import CairnClient
 import Crypto
 import Foundation
+import NIOCore
 import NIOSSL
 
 /// The contents of a node's ``TLSFiles`` at one moment.
@@ -56,7 +57,8 @@ struct TLSMaterial: Sendable {
     private(set) var own: CertificateFacts?
     /// When the node's certificate ends, or its last authority.
     private(set) var ends: Date?
-    private(set) var revoked: Set<SerialNumber> = []
+    private(set) var trust = Trust(authorities: [])
+    private(set) var revoked = Revocations()
     let hasSharedKey: Bool
 
     init(_ sources: TLSSources, for configuration: NodeConfiguration) throws(ConfigurationError) {
@@ -67,6 +69,12 @@ struct TLSMaterial: Sendable {
             throw sources.refusal(
                 "security.certificate", "nodes cannot know each other by it",
                 "its subject needs an O, OU or DC, and it has to be for servers and clients; or set security.key-file")
+        }
+        if peersUseCertificates, configuration.nodes.count > 1, own?.isAccepted(at: configuration.address.peer) != true
+        {
+            throw sources.refusal(
+                "security.certificate", "it is not for \(configuration.address.peer.host), where peers call this node",
+                "make one with 'cairn cert node' and this node's hosts")
         }
         if hasSharedKey { try takeSharedKey(sources) }
     }
@@ -79,13 +87,19 @@ struct TLSMaterial: Sendable {
         }
         let chain = try sources.parse("security.certificate", certificates)
         let authorities = try sources.parse("security.authority", certificates)
+        guard !chain.facts[0].hasPSSKey else {
+            throw sources.refusal(
+                "security.certificate", "its own key is of the type RSA-PSS, which Cairn's TLS does not have",
+                "make it with an RSA, ECDSA or Ed25519 key; its authority may sign with RSA-PSS")
+        }
+        trust = Trust(authorities: authorities.facts)
         let keyFile = sources.contents["security.private-key"] == nil ? "security.certificate" : "security.private-key"
         let key = try sources.parse(keyFile) { pem in
             guard let text = pem.privateKey else { throw CertificateError("it has no private key") }
             return try NIOSSLPrivateKey(bytes: Array(text.utf8), format: .pem)
         }
         if sources.contents["security.revoked"] != nil {
-            revoked = try sources.parse("security.revoked", SerialNumber.revoked)
+            revoked = try sources.parse("security.revoked") { try Revocations($0, authorities: authorities.facts) }
         }
         let own = chain.facts[0]
         guard own.ends > Date(), own.mayServe else {
@@ -96,7 +110,6 @@ struct TLSMaterial: Sendable {
         var common = TLSConfiguration.makeServerConfiguration(
             certificateChain: chain.all.map { .certificate($0) }, privateKey: .privateKey(key)
         ).restricted
-        common.trustRoots = .certificates(authorities.all)
         func context(_ verification: CertificateVerification) throws(ConfigurationError) -> NIOSSLContext {
             common.certificateVerification = verification
             do { return try NIOSSLContext(configuration: common) } catch {
@@ -126,5 +139,15 @@ struct TLSMaterial: Sendable {
         {
             throw sources.refusal("security.key-file", "TLS cannot be made from it (\(error))", "use certificates")
         }
+    }
+}
+
+extension CertificateFacts {
+    /// A caller compares the name that it was given, and the address that it has reached. A name that does not
+    /// resolve is refused in better words when the node listens.
+    fileprivate func isAccepted(at endpoint: SocketEndpoint) -> Bool {
+        names(endpoint.host)
+            || (try? SocketAddress.makeAddressResolvingHost(endpoint.host, port: endpoint.port))?.ipAddress.map(names)
+                != false
     }
 }

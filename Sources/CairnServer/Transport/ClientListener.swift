@@ -18,7 +18,10 @@ struct ClientListener: Sendable {
         // A rush waits in the kernel. This is as much as Linux allows by default (`net.core.somaxconn`).
         let acceptor = Acceptor(backlog: 4096, door: door, pauseMax: .milliseconds(10))
         return try await acceptor.bind(endpoint, group: group) { [self] channel in
-            guard connectionCount.open(limit: connectionsMax) else { throw TooManyConnections() }
+            guard !connectionCount.lacksDescriptors else {
+                throw refusal("the node needs its last file descriptors; raise its limit of open files")
+            }
+            guard connectionCount.open(limit: connectionsMax) else { throw refusal("node.connections are in use") }
             channel.closeFuture.whenComplete { [connectionCount] _ in connectionCount.close() }
             if let options = channel.syncOptions { try Self.set(options) }
             guard let loop = loops.first(where: { $0.eventLoop === channel.eventLoop }) else {
@@ -26,6 +29,18 @@ struct ClientListener: Sendable {
             }
             try channel.pipeline.syncOperations.addHandler(ClientChannelHandler(loop: loop, logger: logger))
         }
+    }
+
+    private func refusal(_ reason: String) -> TooManyConnections {
+        if connectionCount.isRefusalNews(at: LoopClock.monotonicNanoseconds) {
+            logger.warning(
+                "clients are turned away",
+                metadata: [
+                    "reason": "\(reason)", "connections": "\(connectionCount.open)",
+                    "openFilesMax": "\(FileDescriptorLimit.current)",
+                ])
+        }
+        return TooManyConnections()
     }
 
     private static func set(_ options: any NIOSynchronousChannelOptions) throws {
@@ -41,7 +56,7 @@ struct ClientListener: Sendable {
     }
 }
 
-/// More clients than the configuration allows; the connection is closed at once.
+/// More clients than the configuration or the limit of open files allows; the connection is closed at once.
 struct TooManyConnections: Error {}
 
 /// How many clients are connected now, and were in all, and what waits for them.
@@ -51,6 +66,19 @@ final class ConnectionCount: Sendable {
     private let current = Atomic(0)
     private let total = Atomic(0)
     private let unfinished = Atomic(0)
+    private let refusedAt = Atomic(UInt64.max)
+
+    /// So many get in even where the node's own files reach into the reserve, so that its owner can still ask it.
+    private static let welcomeCount = 16
+
+    /// Whether a further client would take a file descriptor that the node needs for itself.
+    var lacksDescriptors: Bool { open >= Self.welcomeCount && FileDescriptorLimit.isAtReserve }
+
+    /// True once in ten seconds, however many knock.
+    func isRefusalNews(at nanoseconds: UInt64) -> Bool {
+        let period = nanoseconds / 10_000_000_000
+        return refusedAt.exchange(period, ordering: .relaxed) != period
+    }
 
     /// Counts a new connection unless there are `limit` already, with those that are ``draining``.
     func open(limit: Int) -> Bool {

@@ -19,10 +19,14 @@ enum LinkFrameKind: UInt8, Sendable {
     case pong = 7
     /// Why the caller is turned away, before the connection is closed: whether it must end (u8), and a sentence.
     case refusal = 8
-    /// The newest layout of the cluster that the caller has heard of, as a document; follows the hello of a connection for Raft.
+    /// The newest layout of the cluster that the caller has heard of, as a document, with its ``Introduction``. It is
+    /// the third frame of every connection, and comes again on the one for Raft when either has changed.
     case layout = 9
     /// A part of a long request or answer, only for a peer that has said that it takes them; see ``LongCalls``.
     case piece = 10
+    /// From ``Level/safeguards`` on. A caller's is its monotonic clock (i64 LE, in milliseconds). The answer has that
+    /// and then the wall clock. One comes unasked, with 0, behind the caller's ``Introduction``. See ``NodeClock``.
+    case clock = 11
 }
 
 /// A frame on a peer connection: `length u32 LE ‖ CRC-32C u32 LE ‖ kind u8 ‖ payload`, where length counts kind and

@@ -1,7 +1,8 @@
 import CairnRaft
 import Synchronization
 
-/// Whether peers say that this node has no place in the cluster: it was removed, given up, or has lost its data.
+/// Whether peers say that this node has no place in the cluster: it was removed, given up, has lost data, or is weaker
+/// than the cluster requires.
 ///
 /// If that is true, the node would do harm by going on: two nodes that were given up are a majority of three. If a peer
 /// is mistaken, it must not be able to end the others. So on one peer's word the node *stands aside*, as if its network

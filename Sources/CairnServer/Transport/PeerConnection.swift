@@ -35,7 +35,7 @@ actor PeerConnection: LoopActor {
     private let liveness: PeerLiveness
     private let levels: NodeLevels
     private let tls: NodeTLS
-    private let onConnect: @Sendable (isolated PeerConnection) -> Void
+    private let introduction: @Sendable () -> [UInt8]
     private let onDisconnect: @Sendable (NodeID) -> Void
 
     /// A request that waits for its answer.
@@ -61,6 +61,10 @@ actor PeerConnection: LoopActor {
     /// Whether a ping is on its way that nothing has come after.
     private var isPinging = false
     private var pingTask: RepeatedTask?
+    /// By ``LoopClock/monotonicMilliseconds``.
+    private var openedAt: Int64 = 0
+    /// Whether the peer has told its wall clock on this connection, so that it can be asked again.
+    private var tellsClock = false
     /// Why the peer turned this node away last, which is logged once.
     private var lastRefusal: String?
     /// Whether the peer has said, when it was dialed last, that this node has no place in the cluster.
@@ -69,7 +73,7 @@ actor PeerConnection: LoopActor {
     init(
         eventLoop: any EventLoop, peer: NodeID, endpoint: SocketEndpoint, hello: LinkHello, barrier: PeerBarrier,
         logger: Logger, liveness: PeerLiveness, levels: NodeLevels, tls: NodeTLS,
-        onConnect: @escaping @Sendable (isolated PeerConnection) -> Void,
+        introduction: @escaping @Sendable () -> [UInt8],
         onDisconnect: @escaping @Sendable (NodeID) -> Void
     ) {
         self.eventLoop = eventLoop
@@ -81,7 +85,7 @@ actor PeerConnection: LoopActor {
         self.liveness = liveness
         self.levels = levels
         self.tls = tls
-        self.onConnect = onConnect
+        self.introduction = introduction
         self.onDisconnect = onDisconnect
     }
 
@@ -97,6 +101,15 @@ actor PeerConnection: LoopActor {
 
     /// Asks for a sign of life.
     func ping() { send(.ping, levels.ping) }
+
+    /// Asks for the peer's wall clock.
+    func askClock() {
+        guard tellsClock else { return }
+        send(.clock, Array(buffer: ByteBuffer(integer: LoopClock.monotonicMilliseconds, endianness: .little)))
+    }
+
+    /// Tells the peer the layout and the introduction as they are now.
+    func announce() { send(.layout, introduction()) }
 
     func close() {
         isClosed = true
@@ -191,10 +204,11 @@ actor PeerConnection: LoopActor {
         retryDelay = .milliseconds(50)
         lastHeard = .now()
         isPinging = false
+        (openedAt, tellsClock) = (LoopClock.monotonicMilliseconds, false)
         _ = write(.hello, hello.encoded)
         // Also over a link that is cut: whatever came second in its place would say that this node names no level.
         _ = write(.ping, levels.ping)
-        onConnect(self)
+        _ = write(.layout, introduction())
         if hello.purpose == .requests {
             LargeMessages.boundUnread(in: channel)
             longRequests = LongCalls(.request, over: channel) { [weak self] number in
@@ -231,6 +245,7 @@ actor PeerConnection: LoopActor {
     private func received(_ frame: LinkFrame) throws {
         // Also while the link is cut, or the pieces behind the cut would lack their beginning.
         let whole = frame.kind == .piece ? try longAnswer.add(frame.payload) : nil
+        if frame.kind == .clock { tellsClock = true }
         guard !barrier.isCut(from: peer) else { return }
         if frame.kind == .refusal { return refused(LinkRefusal(parsing: frame.payload)) }
         if frame.kind == .pong, exchange(&isDismissed, with: false), barrier.standing.admitted(by: peer) {
@@ -246,8 +261,13 @@ actor PeerConnection: LoopActor {
             liveness.rules.withLock { $0[peer] = String(decoding: rules, as: UTF8.self) }
             longRequests?.learn(from: frame)
         }
-        guard frame.kind == .response else { return }
         var payload = frame.payload
+        if frame.kind == .clock,
+            let (askedAt, wall) = payload.readMultipleIntegers(endianness: .little, as: (Int64, Int64).self)
+        {
+            liveness.clock.note(wall, of: peer, askedAt: max(askedAt, openedAt))
+        }
+        guard frame.kind == .response else { return }
         guard let number = payload.readInteger(endianness: .little, as: UInt64.self),
             let call = calls.removeValue(forKey: number)
         else { return }

@@ -1,3 +1,4 @@
+import CairnBSON
 import CairnDatabase
 import CairnProtocol
 import CairnQuery
@@ -12,10 +13,12 @@ protocol PeerInbox: Sendable {
     /// Whether the cluster has a node of that number, as far as is known here.
     func isMember(_ node: NodeID) -> Bool
     func wasRemoved(_ node: NodeID) -> Bool
-    /// The newest layout that a peer has heard of, as a document.
+    /// The newest layout that is known here.
+    var layout: ClusterLayout { get }
+    /// The newest layout that a peer has heard of.
     ///
-    /// - Throws: ``LinkRefusal`` when it is none.
-    func learnLayout(_ bytes: ArraySlice<UInt8>, from peer: NodeID) throws(LinkRefusal)
+    /// - Throws: ``LinkRefusal`` when this node cannot go on under it.
+    func learn(_ layout: ClusterLayout) throws(LinkRefusal)
     /// A frame of Raft messages or a piece of a snapshot.
     func receive(_ bytes: ArraySlice<UInt8>, from peer: NodeID, over purpose: LinkHello.Purpose, on loop: any EventLoop)
     /// A forwarded request; `answer` may be called later, on any thread, at most once.
@@ -39,6 +42,7 @@ struct PeerListener: Sendable {
     func start(on endpoint: SocketEndpoint, group: any EventLoopGroup) async throws -> any Channel {
         try await Acceptor(backlog: 256, door: door).bind(endpoint, group: group) { [self] channel in
             let caller = IncomingPeer(listener: self, channel: channel)
+            if door == nil { try channel.pipeline.syncOperations.addHandler(UnexpectedTLS()) }
             try channel.pipeline.syncOperations.addHandler(
                 LinkFrameHandler(
                     onFrame: { frame, _ in try caller.receive(frame) }, onPause: caller.hasReceived,
@@ -54,6 +58,10 @@ private final class IncomingPeer {
     private var caller: (node: NodeID, purpose: LinkHello.Purpose)?
     /// The level at which the caller speaks; nil before its second frame.
     private var agreed: Level?
+    /// Whether the caller has got past its ``Introduction``. Older levels have none.
+    private var isIntroduced = false
+    /// A caller takes the answer to its first ping for its admission, so the ping waits for the introduction.
+    private var firstPing: LinkFrame?
     /// Answers that have not left yet.
     private var outgoing = ByteBuffer()
     private let longAnswers: LongCalls
@@ -107,6 +115,26 @@ private final class IncomingPeer {
         throw LinkRefusal(reason: "the cluster has risen to level \(listener.levels.level), which it does not know")
     }
 
+    /// Reads a caller's layout, and turns the caller away if it is weaker than the cluster requires, or if its folder
+    /// has gone back in time.
+    private func examine(_ frame: LinkFrame, of peer: NodeID) throws(LinkRefusal) -> ClusterLayout {
+        guard frame.kind == .layout, let document = try? Document(validating: frame.bytes),
+            let layout = ClusterLayout(document: document)
+        else { throw LinkRefusal(reason: "what it sent as the cluster's layout is none") }
+        guard agreed ?? .first >= .safeguards else { return layout }
+        guard let introduction = document[Introduction.field]?.asDocument.flatMap({ Introduction(document: $0) }) else {
+            throw tell(LinkRefusal(reason: "it does not introduce itself"))
+        }
+        // This node may have been away while a requirement was lowered.
+        let known = listener.inbox.layout
+        let requirements = (layout.version > known.version ? layout : known).requirements
+        do throws(ConfigurationError) { try requirements.check(introduction.protections) } catch {
+            throw tell(LinkRefusal(reason: "\(error)", isDismissal: true))
+        }
+        do throws(LinkRefusal) { try listener.acquaintances.admit(peer, as: introduction) } catch { throw tell(error) }
+        return layout
+    }
+
     private func tell(_ refusal: LinkRefusal) -> LinkRefusal {
         channel.writeAndFlush(LinkFrame.buffer(kind: .refusal, payload: refusal.encoded), promise: nil)
         return refusal
@@ -115,6 +143,14 @@ private final class IncomingPeer {
     func receive(_ frame: LinkFrame) throws {
         guard let caller else { return try admit(frame) }
         try agree(on: frame, with: caller.node)
+        if !isIntroduced, agreed ?? .first >= .safeguards {
+            guard let ping = firstPing.take() else { return firstPing = frame }
+            let layout = try examine(frame, of: caller.node)
+            isIntroduced = true
+            if caller.purpose == .requests { tellClock(askedAt: 0) }
+            if !listener.barrier.stopsReceiving(from: caller.node) { try listener.inbox.learn(layout) }
+            return try receive(ping)
+        }
         // Also while the link is cut, or the pieces behind the cut would lack their beginning.
         let whole = frame.kind == .piece ? try longRequest.add(frame.payload) : nil
         guard !listener.barrier.stopsReceiving(from: caller.node) else { return }
@@ -137,10 +173,20 @@ private final class IncomingPeer {
             var buffer = channel.allocator.buffer(capacity: LinkFrame.headerByteCount)
             LinkFrame.append(kind: .pong, payload: LongCalls.takesPieces + Collation.rulesVersion.utf8, to: &buffer)
             channel.writeAndFlush(buffer, promise: nil)
+        case .clock:
+            guard !listener.barrier.stopsSending(to: caller.node) else { return }
+            var payload = frame.payload
+            if let askedAt = payload.readInteger(endianness: .little, as: Int64.self) { tellClock(askedAt: askedAt) }
         case .layout:
-            try listener.inbox.learnLayout(Array(frame.payload.readableBytesView)[...], from: caller.node)
+            try listener.inbox.learn(try examine(frame, of: caller.node))
         case .hello, .response, .pong, .refusal: throw LinkRefusal(reason: "an unexpected frame")
         }
+    }
+
+    private func tellClock(askedAt: Int64) {
+        var payload = ByteBuffer()
+        payload.writeMultipleIntegers(askedAt, LoopClock.systemMilliseconds, endianness: .little)
+        channel.writeAndFlush(LinkFrame.buffer(kind: .clock, payload: Array(buffer: payload)), promise: nil)
     }
 
     private func execute(

@@ -23,21 +23,26 @@ final class PeerNetwork: Sendable {
     }
 
     private let identity: NodeIdentity
+    private let acquaintances: PeerAcquaintances
+    private let run = UInt64.random(in: 0 ... .max)
     private let loops: [NodeLoop]
     private let deputyLoop: any EventLoop
     private let barrier: PeerBarrier
     private let shared: NodeShared
     private let peers = Mutex<[NodeID: Peer]>([:])
-    private let liveness = PeerLiveness()
+    private let liveness: PeerLiveness
     let levels: NodeLevels
 
-    init(identity: NodeIdentity, loops: [NodeLoop], deputy: Deputy, barrier: PeerBarrier, shared: NodeShared) {
-        self.identity = identity
+    init(storage: NodeStorage, loops: [NodeLoop], deputy: Deputy, barrier: PeerBarrier, shared: NodeShared) {
+        identity = storage.identity
+        acquaintances = storage.acquaintances
         levels = NodeLevels(node: identity.node, newest: shared.configuration.newestLevel, level: identity.level)
         self.loops = loops
         deputyLoop = deputy.eventLoop
         self.barrier = barrier
         self.shared = shared
+        liveness = PeerLiveness(clock: shared.clock)
+        shared.clock.review(in: shared.layout)
     }
 
     /// Connects to the nodes that are new in the layout, and ends the connections to those that are gone.
@@ -67,6 +72,13 @@ final class PeerNetwork: Sendable {
 
     private func makePeer(_ node: NodeDescription, _ endpoint: SocketEndpoint) -> Peer {
         let (loops, liveness, shared) = (loops, liveness, shared)
+        // The peer may have voted this node into a group without having heard where it is, and when the meta group has
+        // no leader nobody else can tell it.
+        let introduction: @Sendable () -> [UInt8] = { [run, acquaintances] in
+            let own = Introduction(
+                run: run, generation: acquaintances.generation, protections: shared.configuration.protections)
+            return Array(shared.layout.document.appending(Introduction.field, .document(own.document)).bytes)
+        }
         func connection(on eventLoop: any EventLoop, for purpose: LinkHello.Purpose) -> PeerConnection {
             PeerConnection(
                 eventLoop: eventLoop, peer: node.id, endpoint: endpoint,
@@ -74,12 +86,7 @@ final class PeerNetwork: Sendable {
                     purpose: purpose, sender: identity.node.rawValue, receiver: node.id.rawValue,
                     folder: identity.folder, cluster: identity.link.text),
                 barrier: barrier, logger: shared.logger, liveness: liveness, levels: levels, tls: shared.tls,
-                onConnect: { connection in
-                    // The peer may have voted this node into a group without having heard where it is, and when the
-                    // meta group has no leader nobody else can tell it.
-                    guard purpose == .raft else { return }
-                    connection.send(.layout, Array(shared.layout.document.bytes))
-                },
+                introduction: introduction,
                 onDisconnect: { peer in
                     guard purpose == .raft else { return }
                     for loop in loops { loop.onLoop { $0.replicas.peerDisconnected(peer) } }
@@ -110,6 +117,20 @@ final class PeerNetwork: Sendable {
         for peer in peers.withLock({ Array($0.values) }) { peer.requests[0].onLoop { $0.ping() } }
     }
 
+    /// Judges the node's wall clock by what the peers have told of theirs, and asks them again.
+    func compareClocks() {
+        shared.clock.review(in: shared.layout)
+        for peer in peers.withLock({ Array($0.values) }) { peer.requests[0].onLoop { $0.askClock() } }
+    }
+
+    /// Tells every peer of a newer layout, or of the folder's new generation.
+    func announce() {
+        for peer in peers.withLock({ Array($0.values) }) { peer.raft.onLoop { $0.announce() } }
+    }
+
+    /// Whether any peer has let this process in.
+    var wasAdmitted: Bool { peers.withLock { Array($0.keys) }.contains { lastHeard($0) != nil } }
+
     /// When a peer last sent anything, by the monotonic clock; nil when it has not since this process began.
     func lastHeard(_ peer: NodeID) -> UInt64? { liveness.lastHeard(peer) }
 
@@ -121,11 +142,14 @@ final class PeerNetwork: Sendable {
     }
 }
 
-/// When each peer was last heard of, and which rules for indexes it named.
+/// When each peer was last heard of, and which rules for indexes and which time it named.
 final class PeerLiveness: Sendable {
     private let times = Mutex<[NodeID: UInt64]>([:])
 
     let rules = Mutex<[NodeID: String]>([:])
+    let clock: NodeClock
+
+    init(clock: NodeClock) { self.clock = clock }
 
     func heard(_ peer: NodeID) { times.withLock { $0[peer] = LoopClock.monotonicNanoseconds } }
 
@@ -142,12 +166,15 @@ struct NodeInbox: PeerInbox {
 
     func wasRemoved(_ node: NodeID) -> Bool { shared.layout.hasRemoved(node) }
 
-    func learnLayout(_ bytes: ArraySlice<UInt8>, from peer: NodeID) throws(LinkRefusal) {
-        guard let document = try? Document(validating: bytes), let layout = ClusterLayout(document: document) else {
-            throw LinkRefusal(reason: "what it sent as the cluster's layout is none")
-        }
+    var layout: ClusterLayout { shared.layout }
+
+    func learn(_ layout: ClusterLayout) throws(LinkRefusal) {
         guard layout.version > shared.layout.version else { return }
         loops[0].onLoop { $0.adoptEverywhere(layout) }
+        // The first loop ends such a node. Until then no other one may store what follows on this connection.
+        guard layout.requirements.unmet(by: shared.configuration.protections).isEmpty else {
+            throw LinkRefusal(reason: "its layout requires more than this node has")
+        }
     }
 
     func receive(

@@ -62,10 +62,13 @@ struct CommandFields: Sendable {
     private let own: Entry
     private let byName: NameTable<Entry>
     private let isOpen: Bool
+    /// The arrays that the command also takes as document sequences. It would not see any other.
+    private let sequenceNames: [String]
 
     init(_ specification: CommandSpecification) {
         own = Entry(specification.fields[0])
-        byName = Entry.table(specification.fields)
+        byName = Entry.table(Array(specification.fields.dropFirst()))
+        sequenceNames = specification.statementsField.map { [$0, "nsInfo"] } ?? []
         isOpen = specification.traits.contains(.openFields)
     }
 
@@ -116,7 +119,10 @@ struct CommandFields: Sendable {
                 for statement in sequence.documents {
                     try check(statement, "\(name).\(field.name)", entry.statements!)
                 }
-            case .array, .any: continue
+            case .array, .any:
+                if sequenceNames.contains(field.name) { continue }
+                throw QueryError(
+                    .badValue, "BSON field '\(name).\(field.name)' has to be in the body, not in a document sequence")
             default: throw field.kind.refusal(of: .array, in: "\(name).\(field.name)")
             }
         }
