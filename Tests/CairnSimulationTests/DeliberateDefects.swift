@@ -14,8 +14,8 @@ struct DeliberateDefectsInNodes {
 
     /// Stale ones cost minutes. The table that the tests print has the present ones.
     private static let known: [String: UInt64] = [
-        "voteWithoutPersisting": 37, "acknowledgeUnsyncedAppend": 5, "purgeBeyondDurable": 75, "shareWhileBehind": 54,
-        "skipLogSync": 4, "omitTableFromSnapshot": 6, "readFromFollower": 4, "keepSessionsInMemory": 3,
+        "voteWithoutPersisting": 13, "acknowledgeUnsyncedAppend": 113, "purgeBeyondDurable": 75, "shareWhileBehind": 3,
+        "skipLogSync": 4, "omitTableFromSnapshot": 6, "readFromFollower": 3, "keepSessionsInMemory": 3,
     ]
 
     @Test(arguments: DefectHunt.chosen(from: defects)) func isFound(defect: Defect) {

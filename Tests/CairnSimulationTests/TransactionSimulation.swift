@@ -10,7 +10,7 @@ import Testing
         var plan = Plan(drawnFrom: &random)
         (plan.transactions, plan.clients) = (true, 1)
         plan.transactionsMakeCollections = seed % 3 == 0 && defects == Defects()
-        // A node whose clock is ahead takes every copy for abandoned, and gives its groups versions that others refuse.
+        // A node whose clock is ahead gives its groups versions that others refuse.
         if seed % 4 == 0, defects == Defects() { (plan.wallJumps, plan.spreads) = (true, true) }
         // Some bugs need a leader that changes in the middle of a commit.
         if defects != Defects() { (plan.crashes, plan.transfers, plan.wallJumps) = (true, true, false) }
@@ -46,7 +46,7 @@ import Testing
 
     private static let defects: [Defect] = [
         .overlookConflicts, .overlookLocks, .readPastStaged, .finishAtOwnVersion, .forgetStagedLocks,
-        .reopenLostTransaction, .skipReadValidation, .commitWithoutAllGroups,
+        .reopenLostTransaction, .skipReadValidation, .commitWithoutAllGroups, .skipReadBarrier,
     ]
 
     @Test(.enabled(if: Defects.areCompiledIn), arguments: DefectHunt.chosen(from: defects))
@@ -89,5 +89,16 @@ import Testing
         let skew: [[AppendHistory.Step]] = [[.read([], of: y), both[0]], [.read([], of: x), both[1]]]
         #expect(anomaly(skew, [x: [1], y: [2]]) == "none")
         #expect(anomaly(skew, [x: [1], y: [2]], isSerializable: true).hasPrefix("write skew"))
+    }
+
+    @Test func aReadMayMissOnlyWhatHadNotEndedWhenItBegan() {
+        func anomaly(readAt began: UInt64, _ outcome: AppendHistory.Outcome = .committed) -> String? {
+            var write = AppendHistory.Transaction([.append(1, to: 1)], outcome)
+            write.ended = 10
+            let read = AppendHistory.Transaction([.read([], of: 1)], .committed, began: began)
+            return AppendHistory([write, read]).anomaly(given: [1: [1]], isSerializable: false)
+        }
+        #expect(anomaly(readAt: 9) == nil && anomaly(readAt: 11, .unknown) == nil)
+        #expect(anomaly(readAt: 11)?.hasPrefix("a stale read") == true)
     }
 }

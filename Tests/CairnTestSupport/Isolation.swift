@@ -13,10 +13,14 @@ public struct AppendHistory {
     public struct Transaction {
         public var steps: [Step]
         public var outcome: Outcome
+        /// When its client began it, and heard its outcome, by one clock for all.
+        public var began: UInt64
+        public var ended = UInt64.max
 
-        public init(_ steps: [Step] = [], _ outcome: Outcome = .unknown) {
+        public init(_ steps: [Step] = [], _ outcome: Outcome = .unknown, began: UInt64 = 0) {
             self.steps = steps
             self.outcome = outcome
+            self.began = began
         }
 
         fileprivate var appends: [(value: Int, key: Int)] {
@@ -32,7 +36,7 @@ public struct AppendHistory {
 
     public init(_ transactions: [Transaction] = []) { self.transactions = transactions }
 
-    /// The first thing that snapshot isolation forbids, or serializability.
+    /// The first thing that snapshot isolation or real time forbids, or serializability.
     ///
     /// - Parameter lists: by key, as they are when everything is at rest.
     public func anomaly(given lists: [Int: [Int]], isSerializable: Bool) -> String? {
@@ -102,6 +106,10 @@ public struct AppendHistory {
                     let next = seen.count < list.count ? writers[list[seen.count]] : nil
                     if last != nil, last == next {
                         throw Anomaly(text: "G1b, a read of half a transaction in \(list): \(transaction.steps)")
+                    }
+                    let missed = list.dropFirst(seen.count).compactMap { writers[$0] }.map { transactions[$0] }
+                    if let earlier = missed.first(where: { $0.outcome == .committed && $0.ended < transaction.began }) {
+                        throw Anomaly(text: "a stale read: \(transaction.steps) began after \(earlier.steps) had ended")
                     }
                     // One that is aborted has had a snapshot too, but nothing was validated for it.
                     guard countsAbortedReads || transaction.outcome == .committed || written.contains(place) else {

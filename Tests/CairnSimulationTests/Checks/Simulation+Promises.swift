@@ -17,6 +17,7 @@ extension Simulation {
         if violation == nil { readEverything() }
         if violation == nil { checkLedger() }
         if violation == nil { checkTallies() }
+        if violation == nil { workload.rotations?.check(asking: ask) }
         if violation == nil { checkIndexes() }
         if violation == nil { checkHistories() }
     }

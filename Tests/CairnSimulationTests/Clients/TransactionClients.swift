@@ -11,8 +11,6 @@ final class TransactionClients {
     private var random: SeededGenerator
     private var sessions: [SimulatedSession] = []
     private var histories = [AppendHistory(), AppendHistory()]
-    /// By key of the first collection, what clients were told is committed.
-    private var acknowledged: [Int: Set<Int>] = [:]
     private(set) var busyCount = 0
     private(set) var commits = 0
 
@@ -74,7 +72,7 @@ final class TransactionClients {
 
     private func appendAndRead(in collection: Int, _ session: SimulatedSession, _ done: @escaping () -> Void) {
         let place = histories[collection].transactions.count
-        histories[collection].transactions.append(AppendHistory.Transaction())
+        histories[collection].transactions.append(AppendHistory.Transaction(began: workload.simulation.now))
         let note = { [unowned self] in histories[collection].transactions[place].steps.append($0) }
         let statements = (0...random.next() % 4).map { _ -> SimulatedSession.Statement in
             let key = anyKey()
@@ -97,12 +95,8 @@ final class TransactionClients {
 
     private func end(_ place: Int, in collection: Int, as outcome: AppendHistory.Outcome) {
         histories[collection].transactions[place].outcome = outcome
-        guard outcome == .committed else { return }
-        commits += 1
-        guard collection == 0 else { return }
-        for case .append(let value, let key) in histories[0].transactions[place].steps {
-            acknowledged[key, default: []].insert(value)
-        }
+        histories[collection].transactions[place].ended = workload.simulation.now
+        if outcome == .committed { commits += 1 }
     }
 
     private func appendAlone(_ session: SimulatedSession, _ done: @escaping () -> Void) {
@@ -116,14 +110,11 @@ final class TransactionClients {
 
     /// A read outside transactions is linearizable: it sees each commit that was acknowledged before it.
     private func readAlone(_ session: SimulatedSession, _ done: @escaping () -> Void) {
-        let key = anyKey()
-        let before = acknowledged[key] ?? []
+        let (key, began) = (anyKey(), workload.simulation.now)
         session.ask(Self.find(0, key)) { [unowned self] reply in
             if let values = reply.map({ Self.lists(in: $0)[key] ?? [] }) {
-                histories[0].transactions.append(AppendHistory.Transaction([.read(values, of: key)], .committed))
-                if !before.isSubset(of: values) {
-                    workload.simulation.fail("a stale read: \(values) lacks \(before.subtracting(values).sorted())")
-                }
+                histories[0].transactions.append(
+                    AppendHistory.Transaction([.read(values, of: key)], .committed, began: began))
             }
             done()
         }
@@ -140,8 +131,7 @@ final class TransactionClients {
     }
 
     private func audit(_ session: SimulatedSession, _ done: @escaping () -> Void) {
-        // A scan of several groups is at one version unless the clocks are too far apart for that.
-        let isPlain = !workload.simulation.plan.wallJumps && random.oneIn(2)
+        let isPlain = random.oneIn(2)
         session.ask(isPlain ? Self.find(2) : Self.find(2).appending("readConcern", ["level": "snapshot"])) {
             [unowned self] reply in
             reply.map(checkSum)

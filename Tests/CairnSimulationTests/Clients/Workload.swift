@@ -26,6 +26,7 @@ final class Workload {
     private(set) var large: LargeRequests?
     private(set) var transactions: TransactionClients?
     private(set) var watchers: Watchers?
+    private(set) var rotations: Rotations?
 
     var registerHistory = History<Int, RegisterModel>()
     var counterHistory = History<Int, CounterModel>()
@@ -42,6 +43,7 @@ final class Workload {
         if simulation.sendsLargeRequests { large = LargeRequests(workload: self, seed: simulation.seed) }
         if simulation.plan.transactions { transactions = TransactionClients(workload: self, seed: simulation.seed) }
         if simulation.plan.streams { watchers = Watchers(workload: self, seed: simulation.seed) }
+        if simulation.plan.rotates { rotations = Rotations(workload: self, seed: simulation.seed) }
     }
 
     /// A number that nobody has had.
@@ -90,6 +92,7 @@ final class Workload {
         large?.pauseAndGoOn()
         transactions?.begin()
         watchers?.begin()
+        rotations?.begin()
         guard simulation.plan.spreads else { return }
         for name in collections {
             simulation.schedule(after: random.next() % simulation.plan.faultNanoseconds) { [unowned self] in

@@ -53,6 +53,8 @@ struct Plan {
     var streams = false
     /// Whether ordinary documents go ahead in pieces, as those of megabytes do. Not drawn.
     var ships = false
+    /// Whether collections are renamed, dropped, changed and replaced beside long writes. Not drawn.
+    var rotates = false
 
     /// The level at which the cluster is from its start; nil where nodes find it.
     var level: Level? { ships ? .shipments : streams ? .changeStreams : transactions ? .transactions : nil }

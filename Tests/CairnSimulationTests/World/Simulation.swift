@@ -93,9 +93,6 @@ final class Simulation {
         logOptions.segmentsBeforeCopying = 2
         logOptions.cacheBytesPerGroup = 16 << 10
         routerOptions.commandNanoseconds = 1_500_000_000
-        // A group whose leader's wall clock ran ahead keeps its versions ahead. Beyond the drift bound other groups refuse to
-        // read at them, so that scans over several groups have to wait until their clocks have come there.
-        routerOptions.scansReadOneVersion = !plan.wallJumps
         if plan.spreads { routerOptions.spreadAtBytes = .max }
         databaseOptions.documentsReadAtOnce = 8
         databaseOptions.entriesOfCrowdedValue = 2

@@ -5,6 +5,7 @@ import ctypes
 import os
 import pathlib
 import re
+import secrets
 import signal
 import socket
 import subprocess
@@ -84,6 +85,7 @@ class Cluster:
         self.root, self.binary, self.folder, self.size, self.wiring = root, binary, folder, size, wiring
         self.environment = {**ENVIRONMENT, **os.environ, **(environment or {})}
         self.secrets = closing.Secrets(binary, folder / "certs") if is_closed else None
+        self.partition_secret = folder / "partition-secret"
         self.nodes, self.gone = {}, []
         self.unexpected = []  # (moment, node, how it ended)
         # The node whose disk goes wrong, if one does.
@@ -98,6 +100,8 @@ class Cluster:
         for number in range(1, self.size + 1):
             self.add(number)
         self.write_configuration()
+        self.partition_secret.touch(0o600)
+        self.partition_secret.write_text(secrets.token_hex(32))
         for number in self.nodes:
             self.start_node(number, wait=False)
         for number in self.nodes:
@@ -159,12 +163,14 @@ class Cluster:
         words.append("--enable-test-commands")
         if node.config:
             words += ["--config", str(node.config), "--node", str(number)]
-        closed = self.secrets.settings(node.client.split(":")[0]) if self.secrets else {}
+        # In a network namespace a node listens beyond loopback.
+        security = self.secrets.settings(node.client.split(":")[0]) if self.secrets else {"CAIRN_SECURITY_OPEN": "true"}
+        security["CAIRN_PARTITION_SECRET_FILE"] = str(self.partition_secret)
         with open(node.log, "a") as log:
             log.write(f"--- start at {time.strftime('%H:%M:%S')}\n")
             log.flush()
             node.process = subprocess.Popen(
-                words, env={**self.environment, **closed, **node.environment},
+                words, env={**self.environment, **security, **node.environment},
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log,
                 start_new_session=True, preexec_fn=die_with_parent)
         node.is_paused = False

@@ -15,7 +15,7 @@ from faults.relay import Relay
 
 
 class Loopback:
-    """All nodes on 127.0.0.1, cut off by the test commands that scripts/cluster uses too."""
+    """All nodes on 127.0.0.1, cut off by the requests that scripts/cluster uses too."""
 
     name = "loopback"
 
@@ -35,22 +35,24 @@ class Loopback:
 
     def cut(self, cluster, source, target):
         """Each end drops what it can: one that is down or paused now is deaf by the other's doing."""
-        self.post(cluster.nodes[source], f"/test/partition?outgoing={target}")
-        self.post(cluster.nodes[target], f"/test/partition?incoming={source}")
+        self.post(cluster, cluster.nodes[source], f"/test/partition?outgoing={target}")
+        self.post(cluster, cluster.nodes[target], f"/test/partition?incoming={source}")
 
     def heal(self, cluster):
         for node in cluster.nodes.values():
             for _ in range(10):
-                if self.post(node, "/test/heal"):
+                if self.post(cluster, node, "/test/heal"):
                     break
 
     @staticmethod
-    def post(node, path):
+    def post(cluster, node, path):
         """Whether the node did as it was told; one that is down has nothing cut."""
         if not node.answers:
             return True
+        headers = {"Authorization": f"Bearer {cluster.partition_secret.read_text()}"}
+        request = urllib.request.Request(f"http://{node.http}{path}", headers=headers, method="POST")
         try:
-            urllib.request.urlopen(urllib.request.Request(f"http://{node.http}{path}", method="POST"), timeout=5).close()
+            urllib.request.urlopen(request, timeout=5).close()
             return True
         except (urllib.error.URLError, OSError):
             return not node.is_running

@@ -1,7 +1,8 @@
 """Anomalies among transactions that append to lists, as Adya has defined them.
 
 Each value is appended once. A list at the end tells the order of its writes, and a read tells its place among them.
-From both follow the dependencies between transactions, and the anomalies are cycles of those.
+From both follow the dependencies between transactions, and the anomalies are cycles of those. Real time
+counts too: a transaction sees all that was acknowledged before it began.
 
 An operation's argument is its steps: ["append", key, value] or ["read", key, values].
 """
@@ -103,6 +104,11 @@ def anomalies(
             following = writers.get(final[count]) if count < len(final) else None
             if last is not None and last == following:
                 yield f"G1b, a read of half a transaction in {key}: {operation}"
+            missed = (operations[writers[value]] for value in final[count:] if value in writers)
+            for earlier in missed:
+                if earlier.outcome == OK and earlier.ended < operation.began:
+                    yield f"a stale read of {key}: {operation}, after {earlier}"
+                    break
             # One that is aborted has had a snapshot too, but nothing was validated for it.
             if not is_serializable or operation.outcome == OK or place in written:
                 link(last, place, "wr")
