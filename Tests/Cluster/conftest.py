@@ -80,7 +80,7 @@ class Cluster:
         self.environment = {
             "CAIRN_BINARY": str(ROOT / ".build/release/cairn"), **os.environ, "CAIRN_DIR": self.directory, "CAIRN_BASE_PORT": str(self.base),
             # All groups have a part in each test; those of users' programs leave it as it is.
-            "CAIRN_CLUSTER_SPREAD_AT_BYTES": "0", **(environment or {}),
+            "CAIRN_CLUSTER_SPREAD_AT_BYTES": "0", "CAIRN_TEST_COMMANDS": "1", **(environment or {}),
         }
         self.clients = []
 

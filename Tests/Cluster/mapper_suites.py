@@ -26,7 +26,7 @@ SUITES = {
         "pymongo==4.13.2", "aiohttp<3.12", "tornado", "mockupdb", "hatch-requirements-txt"]),
 }
 FIXTURES = pathlib.Path(__file__).with_name("mapper_fixtures")
-WITH_CLUSTER = 'ip link set lo up; trap \'"$0" wipe\' EXIT; trap exit INT TERM; "$0" up && "$@"'
+WITH_CLUSTER = 'ip link set lo up; trap \'"$0" wipe\' EXIT; trap exit INT TERM; CAIRN_TEST_COMMANDS=1 "$0" up && "$@"'
 
 
 @pytest.mark.parametrize("package", SUITES)

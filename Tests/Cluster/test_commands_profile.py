@@ -165,7 +165,7 @@ def test_slow_operations_are_in_the_log(node):
     db.stones.find_one({"needle": 12345})
     db.command({"profile": 0, "slowms": 100})
     log = node.admin.command("getLog", "global")["log"]
-    assert any("slow operation" in line and "12345" in line and "COLLSCAN" in line or "EOF" in line for line in log)
+    assert any("slow operation" in line and "needle" in line and ("COLLSCAN" in line or "EOF" in line) for line in log)
 
 
 @pytest.mark.parametrize("command", [{"profile": 3}, {"profile": 1, "sampleRate": 2}, {"profile": 1, "slowms": "x"}, {"profile": 1, "filter": 5}])

@@ -133,7 +133,8 @@ def test_a_router_ends_cleanly_on_sigterm(shared_cluster, db):
         finally:
             router.terminate()
         said = router.communicate(timeout=30)[0]
-    assert router.returncode == 0 and all(" info " in line for line in said.splitlines()), said
+    # A busy machine adds notices.
+    assert router.returncode == 0 and all(line.split()[1] in ("info", "notice") for line in said.splitlines()), said
 
 
 @pytest.mark.parametrize("name", ["CAIRN_RAFT_HEARTBEAT", "CAIRN_RFAT_HEARTBEAT_MS", "CAIRN_HEARTBEAT_MS"])

@@ -209,6 +209,8 @@ def test_the_commands_of_a_page_work_in_their_order(page, reader):
         assert_stays_on_own_ports(block)
     if page not in FIRST_PAGES:
         reader.put_cairn_on_path()
+    if "CAIRN_TEST_COMMANDS=1 scripts/cluster up" in text_of(page):
+        reader.environment["CAIRN_TEST_COMMANDS"] = "1"
     if page not in WITHOUT_CLUSTER:
         reader.shell("scripts/cluster up")
     for block in blocks:

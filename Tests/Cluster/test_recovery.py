@@ -232,13 +232,19 @@ def test_A53_a_recovery_from_another_folder_or_of_a_whole_cluster_says_what_is_w
     ]:
         done = subprocess.run([binary, "recover", *words], text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         assert done.returncode == code and expected in done.stdout, done.stdout
-    # A replica that is gone from the survivor begins empty, and the command says so first.
+    # A group that is gone from the survivor begins empty only when that is asked for.
     shutil.rmtree(cluster.data(3) / "groups" / "5")
     told = cluster.recover()
-    assert told.returncode == 0 and "EVERYTHING: this node has nothing of it" in told.stdout, told.stdout
-    shutil.rmtree(cluster.data(3) / "groups" / "0")
+    assert told.returncode == 0 and "EVERYTHING: no survivor has a copy" in told.stdout, told.stdout
     refused = cluster.recover("--accept-data-loss")
-    assert refused.returncode == 1 and "the meta group has no replica here" in refused.stdout, refused.stdout
+    assert refused.returncode == 1 and "--accept-empty-groups" in refused.stdout, refused.stdout
+    assert cluster.recover("--accept-data-loss", "--accept-empty-groups").returncode == 0
+    cluster.run("start", 3)
+    cluster.wait_for_leaders(among=[3])
+    cluster.run("stop", 3)
+    shutil.rmtree(cluster.data(3) / "groups" / "0")
+    refused = cluster.recover("--accept-data-loss", "--accept-empty-groups")
+    assert refused.returncode == 1 and "no survivor has the meta group" in refused.stdout, refused.stdout
 
 
 def test_a_node_waits_for_the_folder_that_a_killed_process_still_has(cluster):

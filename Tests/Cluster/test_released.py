@@ -16,13 +16,15 @@ from pymongo import MongoClient
 sys.path.insert(0, str(ROOT / "Tests/Released"))
 
 from content import DATABASE, differences
+from later import KEEPS_CHANGES
 
 RELEASED = sorted(path.parent for path in (ROOT / "Tests/Released").glob("*/expected.json"))
 # How a node alone was set up, as Tests/Released/make says.
 KINDS = {"single": {}, "logged": {"CAIRN_STORAGE_TABLET_WAL": "true"}, "encrypted": {"CAIRN_ENCRYPTION_KEY": f"{7:064}"}}
 TABLES = ("plain", "spread", "single", "capped", "caseless", "clustered")
-
-pytestmark = pytest.mark.parametrize("released", RELEASED, ids=lambda path: path.name)
+# Not every release has left a folder of each kind.
+ALONE = [pytest.param(released, kind, id=f"{kind}-{released.name}")
+         for kind in KINDS for released in RELEASED if (released / f"{kind}.tar.xz").exists()]
 
 
 def unpack(released, name, folder):
@@ -85,10 +87,10 @@ class Alone:
             assert status == (0 if how == signal.SIGTERM else -how), pathlib.Path(f"{self.data}.log").read_text()[-2000:]
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize(("released", "kind"), ALONE)
 def test_a_node_alone_has_all_that_a_released_one_stored_and_takes_more(released, kind, tmp_path):
     unpack(released, kind, tmp_path / "data")
-    node = Alone(str(tmp_path / "data"), KINDS[kind])
+    node = Alone(str(tmp_path / "data"), KINDS[kind] | KEEPS_CHANGES)
     with node as client:
         is_as_it_was(client, released)
         # Now it is this build's tables that hold it.
@@ -100,8 +102,9 @@ def test_a_node_alone_has_all_that_a_released_one_stored_and_takes_more(released
         is_written(client)
 
 
+@pytest.mark.parametrize("released", RELEASED, ids=lambda path: path.name)
 def test_a_cluster_whose_nodes_come_up_one_by_one_has_all_that_a_released_one_stored(released):
-    cluster = Cluster(environment=AS_INSTALLED)
+    cluster = Cluster(environment=AS_INSTALLED | KEEPS_CHANGES)
     try:
         unpack(released, "cluster", cluster.directory)
         cluster.run("start", 1)

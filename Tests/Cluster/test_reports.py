@@ -42,12 +42,16 @@ def connection(alone):
         yield connection
 
 
-def test_F05_top_lists_thousands_of_collections(alone, connection):
-    names = {f"collection{number}" for number in range(5_000)}
+def test_F05_top_finds_what_exists_among_thousands_of_names(alone, connection):
+    # More than a node tells apart, and the last of them exist.
+    names = [f"collection{number}" for number in range(10_100)]
+    for name in names[-100:]:
+        connection.ask({"create": name})
     for name in names:
         connection.ask({"find": name})
     totals = alone.node(1).admin.command("top")["totals"]
-    assert all(totals[f"reports.{name}"]["queries"]["count"] == 1 for name in names)
+    counts = {name: use["queries"]["count"] for name, use in totals.items() if name.startswith("reports.collection")}
+    assert counts == {f"reports.{name}": 1 for name in names[-100:]}
 
 
 def test_F07_thousands_of_idle_cursors_and_their_sessions_are_listed(alone, connection):
@@ -153,7 +157,7 @@ def test_F07_a_log_that_nobody_reads_loses_lines_and_holds_nobody(piped):
         client.logs.c.insert_one({"_id": 1})
         client.logs.command("profile", 0, slowms=0)
         for _ in range(3_000):
-            assert client.logs.c.find_one({"_id": 1}, comment="x" * 1_900)
+            assert client.logs.c.find_one({"_id": 1, "x" * 1_900: None})
         client.logs.command("profile", 0, slowms=100_000)
     page = urllib.request.urlopen(f"http://127.0.0.1:{port + 1_000}/metrics", timeout=10).read().decode()
     lost = int(re.search(r"^cairn_log_lost_lines_total (\d+)", page, re.MULTILINE)[1])

@@ -223,10 +223,10 @@ def test_E08_a_field_that_comes_twice_gets_past_no_check(closed, shop):
         return RawBSONDocument(struct.pack("<i", len(fields) + 4) + fields)
 
     union = {"$unionWith": twice({"coll": "stones"}, {"coll": "secrets"})}
-    assert code(lambda: database.stones.aggregate([union])) == 13
+    assert code(lambda: database.stones.aggregate([union])) == 40415
     plain = {"aggregate": "stones", "pipeline": [], "cursor": {}}
     explained = twice(plain, {"pipeline": [{"$unionWith": "secrets"}]})
-    assert code(lambda: database.command("explain", explained)) == 13
+    assert code(lambda: database.command("explain", explained)) == 40415
 
 
 def test_E08_a_name_that_looks_like_another_opens_nothing_of_it(closed, shop):

@@ -175,6 +175,9 @@ OTHERS = {
     "configureFailPoint": ("absent", HOSTS),
     "cairnNodeGroups": (1, MEMBERS | {"clusterMonitor"}),
     "cairnMoveLeader": (1, MEMBERS),
+    "cairnMoveNode": (1, MEMBERS),
+    "cairnLowerRequirements": (1, MEMBERS & HOSTS),
+    "killAllSessionsByPattern": ([{"users": NOBODY}], HOSTS),
     "cairnGroupCall": (1, set()),
     **dict.fromkeys(
         ["cairnAddNode", "cairnRejoinNode", "cairnDrainNode"], (1, MEMBERS)

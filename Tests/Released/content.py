@@ -13,6 +13,7 @@ import hashlib
 import json
 import sys
 
+import later
 from bson import (
     Binary,
     Code,
@@ -139,6 +140,8 @@ def read(db):
         "group": plain.aggregate([
             {"$group": {"_id": "$sub.a.b", "n": {"$sum": 1}, "s": {"$sum": "$long"}}}, {"$sort": {"_id": 1}}]),
     }
+    if later.DATABASE in db.client.list_database_names():
+        seen |= later.read(db.client[later.DATABASE])
     return seen | {name: digest(documents) for name, documents in answers.items()}
 
 
@@ -146,7 +149,7 @@ def differences(db, expected):
     """A line for each thing that is not as `expected`, which `read` once returned."""
     seen = read(db)
     return [f"{name}: was {json.dumps(value)[:300]}, is {json.dumps(seen.get(name))[:300]}"
-            for name, value in expected.items() if seen.get(name) != value]
+            for name, value in expected.items() if seen.get(name) not in (value, later.EXPIRED)]
 
 
 def main():
@@ -156,6 +159,7 @@ def main():
     with MongoClient(uri, serverSelectionTimeoutMS=30000) as client:
         if what == "write":
             write(client[DATABASE])
+            later.write(client[later.DATABASE])
             with open(path, "w") as file:
                 json.dump(read(client[DATABASE]), file, indent=1, sort_keys=True, ensure_ascii=False)
             return
