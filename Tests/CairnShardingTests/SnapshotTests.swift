@@ -97,6 +97,32 @@ import Testing
         try await cluster.fails(.snapshotUnavailable, ["find": "c"])
     }
 
+    @Test(arguments: ["count", "distinct"]) func aSummaryOfSeveralGroupsIsOfOneMoment(command: String) async throws {
+        try await add(in: 3)
+        // While the middle group is asked, the first gets a mark and then the last loses its own: there is always one.
+        let changes = try [(1, 1), (3, -1)].map { (number, step) in
+            let group = cluster.group(number)
+            let collection = try #require(group.replica.database.descriptors.first { $0.name == "c" })
+            let change: Document = ["q": ["_id": keys[number]!], "u": ["$inc": ["n": .int64(Int64(step))]]]
+            return (
+                group, GroupRequest(.update, collection: collection.id, epoch: collection.epoch, documents: [change])
+            )
+        }
+        cluster.onRequest = { request, id in
+            guard id == GroupID(2), request.operation == .count || request.operation == .distinct else { return }
+            for (group, change) in changes {
+                group.replica.execute(change) { _ in }
+                try? group.settle()
+            }
+        }
+        if command == "count" {
+            #expect(try await cluster.ok(["count": "c", "query": ["n": 1]])["n"] == 1)
+        } else {
+            #expect(try await cluster.ok(["distinct": "c", "key": "n"])["values"] == [0, 1])
+        }
+        #expect(try await cluster.ok(["count": "c", "query": ["_id": keys[1]!, "n": 1]])["n"] == 1)
+    }
+
     @Test func aJoinKeepsItsMomentForLongerThanTheHistory() async throws {
         try await cluster.ok(["insert": "other", "documents": [["_id": 1]]])
         let pipeline: Value = [["$unionWith": ["coll": "c", "pipeline": [["$match": ["n": ["$gt": 0]]]]]]]

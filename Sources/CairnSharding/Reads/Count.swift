@@ -30,7 +30,8 @@ extension Router {
         return ["n": Router.number(count), "ok": 1.0]
     }
 
-    /// Asks all chunks that may hold documents which match a query. No replies when the collection does not exist.
+    /// Asks all chunks that may hold documents which match a query, at one moment. No replies when the collection does
+    /// not exist.
     ///
     /// - Returns: the replies, and how strings were compared.
     func askOwners(
@@ -39,7 +40,13 @@ extension Router {
         let answered = try await withOwners(of: namespace, context) { (descriptor, _) async throws(QueryError) in
             let collation = try descriptor.collation(asGiven: query.collation)
             let targets = try await targets(for: query.filter, in: descriptor, collation, context)
-            let questions = await questions(operation, query, to: targets, of: descriptor)
+            var questions = await questions(operation, query, to: targets, of: descriptor)
+            // A count without a filter is the drivers' `estimatedDocumentCount`, which the groups' totals answer.
+            let isEstimate = operation == .count && query.filter.isEmpty && query.hint == nil
+            if questions.count > 1, context.transaction == nil, !isEstimate {
+                let versions = try await oneMoment(of: targets.groups, for: descriptor.id, context)
+                for place in questions.indices { questions[place].request.readVersion = versions[place] }
+            }
             return (try await caller.ask(questions, context).replies(), collation)
         }
         if let answered { return answered }

@@ -128,7 +128,7 @@ extension Router {
     /// For each group the version to read it at, so that all are read at one moment.
     ///
     /// - Throws: code 246 when there is none to be had.
-    private func oneMoment(
+    func oneMoment(
         of groups: [GroupID], for collection: CollectionID, _ context: CommandContext
     ) async throws(QueryError) -> [Version] {
         let promised = try await promises(of: groups, for: collection, context)
