@@ -312,7 +312,8 @@ class Cluster:
         """Waits until every group is led. Returns the groups, or fails."""
         deadline, leaders = time.monotonic() + seconds, {}
         while time.monotonic() < deadline:
-            leaders = self.leaders()
+            # Each question to a closed node costs a TLS handshake and a login, which take long on a busy machine.
+            leaders = self.leaders_in(self.statuses(seconds=5.0))
             if leaders and all(leaders.values()):
                 return leaders
             time.sleep(0.1)
