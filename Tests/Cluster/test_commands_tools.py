@@ -91,7 +91,10 @@ def test_the_shells_sh_status_and_shard_distribution(db):
     db.spread.insert_many([{"_id": n} for n in range(100)])
     db.create_collection("whole", placement="single")
     assert config.version.find_one({}, {"currentVersion": 0})["clusterId"]
-    for unused in ("mongos", "settings", "locks", "actionlog", "changelog", "tags"):
+    assert len({router["_id"] for router in config.mongos.find(sort=[("ping", -1)])}) == 3
+    with pytest.raises(OperationFailure, match="does not sign"):
+        db.client.admin.system.keys.find_one()
+    for unused in ("settings", "locks", "actionlog", "changelog", "tags"):
         assert config[unused].find_one(sort=[("ping", -1)]) is None
         assert list(config[unused].aggregate([{"$group": {"_id": {"msg": "$details.errmsg"}}}])) == []
     assert db.name in [database["_id"] for database in config.databases.find().sort("name")]

@@ -5,7 +5,7 @@ import CairnSecurity
 /// Collections that clients can read like any other and nobody can write: their documents are made when they are asked
 /// for, from the catalog, the layout, or what the node knows.
 ///
-/// - `config.shards`, `config.databases`, `config.collections`, `config.chunks`, `config.version`:
+/// - `config.shards`, `config.databases`, `config.collections`, `config.chunks`, `config.mongos`, `config.version`:
 ///   the cluster in the shape of MongoDB's catalog. A data group takes a shard's place.
 /// - `system.profile` of every database: what the profiler of this node wrote down.
 /// - `admin.system.users`, `admin.system.roles`, `admin.system.version`: the directory, as MongoDB stores it.
@@ -28,6 +28,7 @@ extension Router {
             instead = "follow changes with a change stream (watch, or $changeStream)"
         case ("local", "system.replset"): instead = "config.shards has the groups and their nodes"
         case ("local", "startup_log"): instead = "getLog has the node's log"
+        case ("admin", "system.keys"): instead = "it does not sign cluster times"
         case ("config", "transactions"): instead = "$currentOp lists the open transactions"
         default: return
         }
@@ -58,6 +59,11 @@ extension Router {
             let entries = try await clientsEntries(context)
             return try await apartIfMany(entries.count, context) {
                 entries.filter { !$0.descriptor.isView }.flatMap { Router.chunkDocuments(of: $0.descriptor) }
+            }
+        case "mongos":
+            let now = Value.date(milliseconds: clock.wallMilliseconds)
+            return layout.nodes.filter { $0.state != .lost && !$0.isAwaited }.map { node in
+                ["_id": .text(node.clientAddress), "ping": now, "waiting": true, "mongoVersion": "8.0.0"]
             }
         case "shards":
             return layout.groups.filter { $0.id != .meta }.map { group in
