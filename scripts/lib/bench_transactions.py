@@ -5,19 +5,17 @@ import contextlib
 import json
 import pathlib
 import re
-import statistics
 import subprocess
 import sys
-from collections.abc import Callable
 from typing import Any
 
+from alternation import Measure, compared
 from peers import Cairn, Etcd, PostgreSQL, bench_folder
 from report import geomean, machine, print_json, print_table
 
 ACCOUNTS_OF_BRANCH = 100_000
 # Clients, and the ratio to PostgreSQL that is the goal.
 TPCB = {1: 0.9, 16: 1.0, 64: 1.2}
-Measure = Callable[[], float]
 
 
 class Loads:
@@ -86,35 +84,6 @@ class Loads:
         return lambda: float(self.etcd.measure("txn", clients, self.seconds).rate)
 
 
-def compared(
-    name: str, unit: str, goal: float, pair: tuple[Measure, Measure], rounds: int
-) -> dict[str, Any]:
-    """For times the ratio and its goal are the peer's over ours, so that more is better in all rows."""
-    print(f"{name} ...", file=sys.stderr)
-    figures: tuple[list[float], list[float]] = ([], [])
-    for number in range(rounds):
-        # Whoever comes second finds what the first has left to the disk.
-        for side in (number % 2, 1 - number % 2):
-            figures[side].append(pair[side]())
-    ratios = [
-        theirs / ours if unit == "ms" else ours / theirs
-        for ours, theirs in zip(*figures)
-    ]
-    numbers = {
-        "ours": statistics.median(figures[0]),
-        "peer": statistics.median(figures[1]),
-        "ratio": statistics.median(ratios),
-        "lowest": min(ratios),
-        "highest": max(ratios),
-        "goal": goal,
-    }
-    return {
-        "row": name,
-        "unit": unit,
-        **{key: round(value, 2) for key, value in numbers.items()},
-    }
-
-
 def measure(loads: Loads, rounds: int) -> list[dict[str, Any]]:
     ours = loads.ours
     rows = [
@@ -143,7 +112,10 @@ def measure(loads: Loads, rounds: int) -> list[dict[str, Any]]:
         ("commit of four writes, beside one update", "ms", 1 / 1.2, (one, update)),
         ("commit in two groups, beside one group", "ms", 1 / 1.6, (two, one)),
     ]
-    return [compared(*row, rounds) for row in rows]
+    return [
+        {**compared(name, unit, pair, rounds), "goal": round(goal, 2)}
+        for name, unit, goal, pair in rows
+    ]
 
 
 def main() -> None:
