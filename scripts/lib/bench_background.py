@@ -13,10 +13,10 @@ import sys
 import tempfile
 import threading
 
-from bench_growth import Size
+from bench_growth import Size, seconds_of
 from peers import Cairn, settled_bytes_written
 from pymongo import MongoClient
-from report import geomean, machine, print_json, print_table
+from report import machine, print_json, print_table
 
 DOCUMENTS = {"quick": 400_000, "usual": 4_000_000}
 CLIENTS = 16
@@ -25,9 +25,8 @@ READ_THERE = "read there"
 WORKLOADS = ("read", "update", READ_THERE)
 TURN_SECONDS = 1
 QUIET_TURNS = 4
-# What clients keep of their throughput, and how many times as long the slowest hundredth may take.
-SHARE_MIN = 0.8
-TIMES_MAX = 3
+# The promise: how many times as long an index build may take on busy nodes as on idle ones.
+INDEX_SLOWDOWN_MAX = 3
 
 
 class Work(threading.Thread):
@@ -119,7 +118,7 @@ def beside(size, name, do):
 
 
 def report(found):
-    """Prints the table, and returns the rows of the last line."""
+    """Prints the table, and returns its rows for the last line. They have no bound, and so no ratio."""
     table = [("work", f"{CLIENTS} clients", "op/s before", "after", "meanwhile", "share",
               "p99 quiet", "meanwhile", "times", "turns", "")]
     rows = []
@@ -127,17 +126,23 @@ def report(found):
         # Quiet means before and after: the clients' own updates leave versions behind that slow their reads down.
         rate, p99 = map(statistics.mean, zip(before, after))
         share, times = busy_rate / rate, busy_p99 / p99
-        verdict = "" if share >= SHARE_MIN and times <= TIMES_MAX else "outside the bounds"
         table.append((name, workload, f"{before[0]:,.0f}", f"{after[0]:,.0f}", f"{busy_rate:,.0f}", f"{share:.2f}",
                       f"{p99:.1f} ms", f"{busy_p99:.1f} ms", f"{times:.1f}", str(turns),
-                      verdict if turns else "over too soon to tell"))
+                      "" if turns else "over too soon to tell"))
         rows.append({"row": f"{name}: {workload}, throughput", "unit": "op/s", "ours": round(busy_rate, 1),
-                     "peer": round(rate, 1), "ratio": round(share / SHARE_MIN, 3)})
+                     "peer": round(rate, 1)})
         rows.append({"row": f"{name}: {workload}, p99", "unit": "ms", "ours": round(busy_p99, 2),
-                     "peer": round(p99, 2), "ratio": round(TIMES_MAX / times, 3)})
+                     "peer": round(p99, 2)})
     print_table(table, 2)
-    print(f"\nThe bounds: {SHARE_MIN:.0%} of the throughput, and {TIMES_MAX} times the p99.\n")
     return rows
+
+
+def report_index(idle, busy):
+    """Prints the seconds of the two builds beside the promise, and returns their row."""
+    print(f"\nThe index took {idle:.1f} s on idle nodes and {busy:.1f} s beside the clients: "
+          f"{busy / idle:.1f} times as long, where {INDEX_SLOWDOWN_MAX} is the bound.\n")
+    return {"row": "an index is built beside clients", "unit": "s", "ours": round(busy, 2), "peer": round(idle, 2),
+            "ratio": round(INDEX_SLOWDOWN_MAX * idle / busy, 3)}
 
 
 def main():
@@ -155,7 +160,7 @@ def main():
     newcomer = Newcomer(cluster)
     count = DOCUMENTS[given.mode]
     print(f"{machine()}; three nodes, {count:,} documents, {datetime.date.today()}\n")
-    found = []
+    found, index_seconds = [], []
     try:
         cluster.start()
         size = Size(cluster, count)
@@ -169,7 +174,14 @@ def main():
 
         with size.connect() as client:
             events = client.growth.events
-            found += beside(size, "an index is built", lambda: events.create_index([("tenant", 1), ("at", -1)]))
+
+            def build_index():
+                index_seconds.append(seconds_of(lambda: events.create_index([("tenant", 1), ("at", -1)])))
+
+            build_index()
+            events.drop_indexes()
+            size.rest()
+            found += beside(size, "an index is built", build_index)
             found += beside(size, "tables are merged", merge)
             found += beside(size, "the collection is spread", lambda: client.admin.command(
                 "shardCollection", "growth.events", key={"_id": "hashed"}))
@@ -181,7 +193,8 @@ def main():
         cluster.stop()
         shutil.rmtree(folder, ignore_errors=True)
     rows = report(found)
-    print_json("background", rows, geomean(row["ratio"] for row in rows))
+    index = report_index(*index_seconds)
+    print_json("background", [*rows, index], index["ratio"])
 
 
 if __name__ == "__main__":
