@@ -16,6 +16,7 @@ import sys
 import tempfile
 import time
 import urllib.request
+from collections.abc import Callable, Iterable, Iterator
 
 VALUE_BYTES = 1024
 # Debian keeps each major version in a folder of its own.
@@ -37,7 +38,7 @@ def free_ports(count):
 
 
 @contextlib.contextmanager
-def bench_folder(root):
+def bench_folder(root: pathlib.Path) -> Iterator[pathlib.Path]:
     """A folder for the servers' data, which is removed at the end."""
     # SIGTERM ends the servers like an error does.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
@@ -51,7 +52,7 @@ def bench_folder(root):
         parent.rmdir()
 
 
-def wait_for(what, seconds, check):
+def wait_for(what: str, seconds: float, check: Callable[[], object]) -> None:
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
         if check():
@@ -70,7 +71,7 @@ class Measurement:
     p99: float | None = None
 
 
-def cpu_seconds(pids):
+def cpu_seconds(pids: Iterable[int]) -> float:
     """Processor time that the processes have taken so far, all threads, user and kernel."""
     ticks = 0
     for pid in pids:
@@ -97,7 +98,7 @@ def settled_bytes_written(pids, quiet=3, seconds=120):
     return bytes_written(pids)
 
 
-def ask_node(address, name):
+def ask_node(address: tuple[str, int], name: str) -> bytes:
     """Sends a command that is no more than its name to a node and returns the reply's bytes."""
     host, port = address
     body = b"\x10" + name.encode() + b"\0\1\0\0\0\x02$db\0\x06\0\0\0admin\0\0"
@@ -118,7 +119,9 @@ class Cairn:
 
     workloads = ("insert", "update", "read", "insertMany")
 
-    def __init__(self, root, folder, name="cairn", binary=None):
+    def __init__(
+        self, root: pathlib.Path, folder: pathlib.Path, name: str = "cairn", binary: pathlib.Path | None = None
+    ) -> None:
         """
         binary: another build than the one that CAIRN_BINARY names.
         """
@@ -129,14 +132,14 @@ class Cairn:
         self.environment = {**os.environ, "CAIRN_DIR": str(self.folder), "CAIRN_BASE_PORT": str(self.port),
                             "CAIRN_BINARY": self.binary}
 
-    def start(self):
+    def start(self) -> None:
         subprocess.run([self.root / "scripts/cluster", "up"], env=self.environment, check=True, stdout=subprocess.DEVNULL)
 
-    def stop(self):
+    def stop(self) -> None:
         subprocess.run([self.root / "scripts/cluster", "wipe"], env=self.environment, check=False)
 
     @property
-    def pids(self):
+    def pids(self) -> list[int]:
         return [int((self.folder / f"node-{n}/pid").read_text()) for n in (1, 2, 3)]
 
     def flush(self):
