@@ -18,9 +18,11 @@ import urllib.request
 import weakref
 
 import bson
+import node_logs
 import pytest
+import timing
 from pymongo import MongoClient
-from timing import Late, in_time, pytest_runtest_makereport  # noqa: F401
+from timing import Late, in_time
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "scripts/lib"))
@@ -75,6 +77,7 @@ class Cluster:
         Cluster.all.add(self)
         self.logs_read = {}
         self.directory = tempfile.mkdtemp(prefix="cairn-test-")
+        node_logs.watch(self.directory)
         self.base = free_base_port()
         self.size = nodes
         self.environment = {
@@ -117,10 +120,10 @@ class Cluster:
         self.clients.append(client)
         return client
 
-    def status(self, number):
+    def status(self, number, seconds=20):
         with MongoClient(
-            f"mongodb://{self.addresses[number - 1]}/?directConnection=true", serverSelectionTimeoutMS=2000,
-            socketTimeoutMS=3000,
+            f"mongodb://{self.addresses[number - 1]}/?directConnection=true", serverSelectionTimeoutMS=seconds * 1000,
+            socketTimeoutMS=seconds * 1500,
         ) as client:
             return {group["group"]: group for group in client.admin.command("cairnStatus")["groups"]}
 
@@ -129,7 +132,8 @@ class Cluster:
         found = {}
         for number in among or range(1, self.size + 1):
             try:
-                status = self.status(number)
+                # Briefly: the node may be down or paused.
+                status = self.status(number, seconds=2)
             except Exception:
                 continue
             for group, replica in status.items():
@@ -214,6 +218,7 @@ class Cluster:
         del self.clients[first:]
 
     def remove(self):
+        node_logs.keep(self.directory)
         self.close_clients()
         self.run("wipe", check=False)
         shutil.rmtree(self.directory, ignore_errors=True)
@@ -266,6 +271,8 @@ def nothing_holds_a_node(request):
 
 
 def pytest_configure(config):
+    config.pluginmanager.register(timing)
+    config.pluginmanager.register(node_logs)
     config.addinivalue_line("markers", "largest_documents: writes documents of 8 to 16 MiB, which may hold a loop")
 
 

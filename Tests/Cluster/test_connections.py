@@ -12,7 +12,7 @@ import zlib
 import bson
 import pytest
 from conftest import Cluster
-from timing import in_time
+from timing import in_time, timeout_is_a_bound
 
 OP_REPLY, OP_QUERY, OP_COMPRESSED, OP_MSG = 1, 2004, 2012, 2013
 MORE_TO_COME = 2
@@ -182,7 +182,7 @@ def test_a_client_that_speaks_tls_hears_at_once_that_the_port_does_not(shared_cl
 
 @pytest.mark.parametrize("opening", [b"SSH-2.0-OpenSSH_9.2\r\n", b"*1\r\n$4\r\nPING\r\n", b"\0\0\0\x08\x04\xd2\x16\x2f", b"hello, is anybody there?\n"])
 def test_a_connection_ends_at_once_that_opens_with_something_else(address, opening):
-    with Connection(address, timeout=5) as connection:
+    with timeout_is_a_bound("it is still open after 5 s"), Connection(address, timeout=5) as connection:
         connection.socket.sendall(opening)
         try:
             assert connection.socket.recv(100) == b""
@@ -191,7 +191,7 @@ def test_a_connection_ends_at_once_that_opens_with_something_else(address, openi
 
 
 def test_a_browser_is_told_where_the_pages_are(shared_cluster, address):
-    with Connection(address, timeout=5) as connection:
+    with timeout_is_a_bound("no whole answer within 5 s"), Connection(address, timeout=5) as connection:
         connection.socket.sendall(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
         answer = b""
         while piece := connection.socket.recv(1000):

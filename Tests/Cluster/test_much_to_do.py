@@ -35,7 +35,7 @@ from bystander import Bystander
 from conftest import AS_INSTALLED, FULL, STRICT, Cluster, raw_command, size
 from pymongo import DeleteOne, IndexModel, InsertOne, MongoClient, UpdateOne
 from pymongo.errors import BulkWriteError, DuplicateKeyError, OperationFailure
-from timing import in_time
+from timing import in_time, timeout_is_a_bound
 
 # isort: split
 # conftest has put scripts/lib on the path.
@@ -758,10 +758,12 @@ def test_F08_a_thundering_herd(beside, db):
         for connection in herd:
             stack.callback(connection.close)
         deadline = time.monotonic() + 30
-        assert all(connection.receive(deadline)["ok"] == 1 for connection in herd)
-        for connection in herd:
-            connection.send({"find": "documents", "filter": {"_id": 1}}, "much")
-        assert all(len(successful(connection.receive(deadline))["cursor"]["firstBatch"]) == 1 for connection in herd)
+        with timeout_is_a_bound("the herd was not served within 30 s"):
+            assert all(connection.receive(deadline)["ok"] == 1 for connection in herd)
+            for connection in herd:
+                connection.send({"find": "documents", "filter": {"_id": 1}}, "much")
+            for connection in herd:
+                assert len(successful(connection.receive(deadline))["cursor"]["firstBatch"]) == 1
 
 
 SCAN = {"filter": {"text": {"$regex": "y"}}}

@@ -13,7 +13,7 @@ from conftest import raw_command
 from pymongo import DeleteOne, InsertOne, UpdateOne
 from pymongo.errors import DuplicateKeyError, OperationFailure, PyMongoError
 from pymongo.read_concern import ReadConcern
-from timing import in_time
+from timing import in_time, timeout_is_a_bound
 
 TRANSIENT = "TransientTransactionError"
 
@@ -205,7 +205,8 @@ def test_a_write_outside_waits_for_the_lock_and_operators_see_for_whom(
         )
         assert c.find_one({"_id": 1})["n"] == 0 and not waiting.done()
         session.commit_transaction() if commits else session.abort_transaction()
-        waiting.result(timeout=5)
+        with timeout_is_a_bound("the write still waits 5 s after the transaction's end"):
+            waiting.result(timeout=5)
     assert total(c) == (11 if commits else 1)
 
 
@@ -230,7 +231,8 @@ def test_a_write_that_waits_for_a_lock_can_be_killed(shared_cluster, db, begin):
             "inprog"
         ]
         node.admin.command("killOp", op=operation["opid"])
-        assert waiting.result(timeout=5) == (11601, False)
+        with timeout_is_a_bound("the write still waits 5 s after it was killed"):
+            assert waiting.result(timeout=5) == (11601, False)
     session.commit_transaction()
     assert total(db.c) == 1
 

@@ -13,7 +13,7 @@ from closed import PASSWORD, Closed, code, logs_in, running
 from conftest import raw_command
 from pymongo import CursorType, MongoClient
 from pymongo.errors import OperationFailure, PyMongoError
-from timing import in_time
+from timing import in_time, timeout_is_a_bound
 
 
 @pytest.fixture(scope="module")
@@ -465,6 +465,6 @@ def test_F11_costly_filters_of_users_keep_no_large_message_waiting(closed, shop)
     for _ in range(6):
         with pytest.raises(PyMongoError), pymongo.timeout(0.3):
             admin.command("usersInfo", 1, filter=costly)
-    with pymongo.timeout(20):
+    with timeout_is_a_bound("the message has waited for the filters"), pymongo.timeout(20):
         shop.stones.insert_one({"text": "x" * 2_000_000})
         assert admin.command("usersInfo", 1, filter={"user": "nobody"})["users"] == []

@@ -1,19 +1,22 @@
-"""Bounds on how long something takes by the clock on the wall, for tests that share the processors with other tests.
+"""A pytest plugin for the two kinds of time that a test has: its bounds, and its limit.
 
-Beside other clusters a test may miss such a bound through no fault of its nodes. `scripts/test` then runs it again
-with nothing beside it. A virtual machine may stall even then, and book the time to whichever thread was running, so the
-test fails when it is late alone twice. That no election takes place is such a bound, too: a follower campaigns when its
-leader's process has had no processor for half a second. So is every time limit of a socket, a process or a driver.
-Whatever else goes wrong fails the test at once."""
+A *bound* is a claim about the wall clock that a test states with `in_time` or `timeout_is_a_bound`. That no election
+takes place is one: a follower campaigns when its leader's process has had no processor for half a second. Beside other
+clusters a test may miss a bound through no fault of its nodes, so `scripts/test` runs it once more, alone. Whatever
+else goes wrong fails the test at once, also a timeout of a socket, a process or a driver.
 
+The *limit* ends a test that hangs, and fails it."""
+
+import contextlib
+import faulthandler
 import os
-import subprocess
+import signal
+import tempfile
 
 import pytest
-from pymongo.errors import PyMongoError
 
-# What a node answers when it has waited in vain for a group's leader.
-HOST_UNREACHABLE = 6
+# For each of a test's setup, body and teardown.
+LIMIT_SECONDS = float(os.environ.get("CAIRN_TIME_LIMIT", "600"))
 
 
 class Late(AssertionError):
@@ -26,24 +29,57 @@ def in_time(is_in_time, what):
         raise Late(what)
 
 
-def is_late(error):
-    # A driver waits for a node that has crashed as it does for a slow one.
-    if isinstance(error, PyMongoError) and "Connection refused" in str(error):
-        return False
-    if isinstance(error, PyMongoError):
-        return error.timeout or getattr(error, "code", None) == HOST_UNREACHABLE
-    return isinstance(error, (Late, TimeoutError, subprocess.TimeoutExpired))
+@contextlib.contextmanager
+def timeout_is_a_bound(what):
+    """For a body whose short timeout is what the test claims, and not a guard against a hang."""
+    try:
+        yield
+    except Exception as error:
+        # The driver's errors say so in an attribute.
+        if isinstance(error, TimeoutError) or getattr(error, "timeout", None) is True:
+            raise Late(what) from error
+        raise
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item, call):
-    """Puts off a test that was late, if CAIRN_LATE_TESTS names a file in which to list those."""
+    """Defers a test that missed a bound, if CAIRN_LATE_TESTS names a file in which to list it, with the reason."""
     report = yield
     listing = os.environ.get("CAIRN_LATE_TESTS")
-    if listing and call.excinfo and is_late(call.excinfo.value):
+    if listing and call.excinfo and isinstance(call.excinfo.value, Late):
+        reason = " ".join(str(call.excinfo.value).split())[:200]
         with open(listing, "a") as file:
-            print(f"{item.path}::{item.nodeid.split('::', 1)[1]}", file=file)
-        reason = f"{item.name} runs again alone: {call.excinfo.value}"
-        report.outcome = "skipped"
-        report.longrepr = (str(item.path), item.location[1] + 1, reason)
+            print(f"{item.path}::{item.nodeid.split('::', 1)[1]}\t{reason}", file=file)
+        # Of pytest's three outcomes, the one that neither passes the test nor fails the run.
+        report.outcome, report.longrepr = "skipped", (str(item.path), item.location[1] + 1, reason)
+        report.is_late = True
     return report
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_report_teststatus(report):
+    return ("late", "L", "LATE") if getattr(report, "is_late", False) else None
+
+
+def fail_as_hung(*_):
+    __tracebackhide__ = True
+    with tempfile.TemporaryFile("w+") as stacks:
+        faulthandler.dump_traceback(stacks)
+        stacks.seek(0)
+        print(stacks.read())
+    pytest.fail(f"the test has not ended within its limit of {LIMIT_SECONDS:g} s")
+
+
+@pytest.hookimpl(wrapper=True)
+def within_limit():
+    """The alarm repeats, unlike that of pytest-timeout: on its way out a test may join the very thread that hangs, and
+    it has to get past that to end its nodes."""
+    signal.signal(signal.SIGALRM, fail_as_hung)
+    signal.setitimer(signal.ITIMER_REAL, LIMIT_SECONDS, min(LIMIT_SECONDS, 60))
+    try:
+        return (yield)
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+
+
+pytest_runtest_setup = pytest_runtest_call = pytest_runtest_teardown = within_limit

@@ -18,7 +18,7 @@ part() {
     shift
     echo "== $name"
     "$@" 2>&1 | tee "$part_logs/$name.output" || verdict=FAILED
-    printf '%-10s %6d s %6d s  %s\n' "$name" "$began" $((SECONDS - began)) $verdict >>"$part_logs/table"
+    printf '%-14s %6d s %6d s  %s\n' "$name" "$began" $((SECONDS - began)) $verdict >>"$part_logs/table"
 }
 
 # beside NAME COMMAND...: the same in the background. `gather` waits for it, and prints its output in one piece.
@@ -48,15 +48,39 @@ repeat_failures() {
     for name in $(awk '/FAILED$/ { print $1 }' "$part_logs/table"); do
         printf '\n== what failed in %s\n' "$name"
         { grep -aE "$telling" "$part_logs/$name.output" || tail "$part_logs/$name.output"; } | tail -n 40 | cut -c -240
+        # See Tests/Cluster/node_logs.py. The first failure is most often the cause of the others.
+        sed -n 's/^log| //p' "$part_logs/$name.output" | awk 'NR <= 80' | cut -c -240
     done
+}
+
+# part_with_second_try NAME COMMAND... -- OPTION...: a part of pytest's. The tests that have missed a bound of time
+# (Tests/Cluster/timing.py) run once more when all else has ended: the command gets their names in place of the options.
+part_with_second_try() {
+    local name=$1 listing=$part_logs/$1.late command=() late
+    shift
+    while [ "$1" != -- ]; do command+=("$1") && shift; done
+    shift
+    CAIRN_LATE_TESTS=$listing part "$name" "${command[@]}" "$@"
+    gather
+    [ -s "$listing" ] || return 0
+    mapfile -t late < <(cut -f 1 "$listing" | sort -u)
+    part "$name-again" "${command[@]}" "${late[@]}"
+}
+
+count_second_tries() {
+    local late
+    late=$(cat "$part_logs"/*.late 2>/dev/null | sort -u -t $'\t' -k 1,1) || true
+    printf '\ntests that missed a bound of time and were tried again: %d\n' "$(grep -c . <<<"$late")"
+    [ -z "$late" ] || sed 's|^[^:]*/|  |; s|\t|: |' <<<"$late" | cut -c -240
 }
 
 # Prints the table of parts and ends the script.
 finish() {
     gather
     repeat_failures
-    printf '\n%-10s %8s %8s\n' part began took
+    count_second_tries
+    printf '\n%-14s %8s %8s\n' part began took
     sort -s -n -k2,2 "$part_logs/table"
-    printf '%-10s %6d s %6d s\n' all 0 $SECONDS
+    printf '%-14s %6d s %6d s\n' all 0 $SECONDS
     if has_failed; then exit 1; else exit 0; fi
 }
