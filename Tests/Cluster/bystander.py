@@ -26,13 +26,11 @@ class Waits:
     p99: float
     longest: float
     longest_without_stalls: float
-    p99_of_bare_sync: float
     failures: list[str]
 
     def __str__(self):
         return (f"{self.longest * 1e3:.0f} ms at most ({self.longest_without_stalls * 1e3:.0f} without the machine's "
-                f"stalls), {self.p99 * 1e3:.1f} ms at p99 of {self.calls} "
-                f"(a bare sync: {self.p99_of_bare_sync * 1e3:.1f}), {len(self.failures)} failed")
+                f"stalls), {self.p99 * 1e3:.1f} ms at p99 of {self.calls}, {len(self.failures)} failed")
 
 
 class Bystander:
@@ -95,7 +93,7 @@ def stand_by(pause, uri, databases):
     without_stalls = max(ended - began - sum(max(0, min(ended, last) - max(began, first)) for first, last in stalls)
                          for began, ended in calls)
     longest = max(ended - began for began, ended in calls)
-    return Waits(len(calls), p99(calls), longest, without_stalls, p99(syncs), failures)
+    return Waits(len(calls), p99(calls), longest, without_stalls, failures)
 
 
 if __name__ == "__main__":

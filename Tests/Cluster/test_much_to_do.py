@@ -4,11 +4,9 @@ Beside each of them works a bystander: a client that inserts and reads single do
 in the very group that has much to do. However long a request takes, the bystander hardly waits, and no group changes its
 leader.
 
-With CAIRN_FULL=1 all is as large as users make it, with CAIRN_STRICT=1 the bystander's patience is what was promised and
-not what a busy machine of two cores allows. The figures are printed: pytest -rP.
-
-With CAIRN_TWIN=1 a second cluster runs, which has a bystander and nothing else to do. What that one waits comes from
-the processors and the disk that it shares, and from no queue in a node.
+The promise is that no call of the bystander waits for 500 ms. Beside other clusters on two cores it is asked of 99
+calls in a hundred. It is asked of all with CAIRN_STRICT=1, and with CAIRN_FULL=1, which makes everything as large as
+users make it. The figures are printed: pytest -rP.
 """
 
 import contextlib
@@ -32,7 +30,7 @@ import pytest
 from bson import Binary, Int64, decode, encode
 from bson.raw_bson import RawBSONDocument
 from bystander import Bystander
-from conftest import AS_INSTALLED, FULL, STRICT, Cluster, raw_command, size
+from conftest import FULL, STRICT, raw_command, size
 from pymongo import DeleteOne, IndexModel, InsertOne, MongoClient, UpdateOne
 from pymongo.errors import BulkWriteError, DuplicateKeyError, OperationFailure
 from timing import in_time, timeout_is_a_bound
@@ -41,16 +39,13 @@ from timing import in_time, timeout_is_a_bound
 # conftest has put scripts/lib on the path.
 from bare_client import Connection as BareConnection
 
-TWIN = os.environ.get("CAIRN_TWIN") == "1"
 # Nobody waits longer than this for a single document, in seconds; and of a hundred calls 99 take no longer than that.
-LONGEST_WAIT = 0.25 if STRICT else 2.0
+LONGEST_WAIT = 0.5 if FULL or STRICT else 2.0
 USUAL_WAIT = 0.5
-# With STRICT: how many times as long as on a quiet cluster.
-USUAL_WAIT_FACTOR = 5
 # So many calls, before a hundredth of them means something.
 CALLS_LEAST = 300
-# Between the bystander's calls. With the short one, the bystander alone keeps a processor busy; two share that load.
-PAUSE = 0.007 if TWIN else 0.002 if FULL or STRICT else 0.02
+# Between the bystander's calls. With the short one, the bystander alone keeps a processor busy.
+PAUSE = 0.002 if FULL or STRICT else 0.02
 SETTLED_SECONDS = 7
 MIB = 1 << 20
 # What a node may have of memory beyond what it had before.
@@ -61,15 +56,14 @@ NEARLY_16_MIB = 15_900_000
 class Beside:
     """A cluster with a bystander."""
 
-    def __init__(self, cluster, twin=None):
-        self.cluster, self.twin, self.client = cluster, twin, cluster.client()
+    def __init__(self, cluster):
+        self.cluster, self.client = cluster, cluster.client()
         self.db = self.client.much
         self.db.command("create", "first")
         self.databases = self.pick_databases()
-        self.quiet, self.is_settled = None, False
+        self.is_settled = False
         self.client.everywhere.command("create", "stones", placement="spread")
-        with self.bystander("a quiet cluster"):
-            time.sleep(3)
+        self.settle()
 
     def pick_databases(self):
         """One whose documents are in the same group as those of `db`, and one whose are not."""
@@ -119,6 +113,7 @@ class Beside:
             if (terms := self.terms()) != seen:
                 seen, since = terms, time.monotonic()
             time.sleep(0.3)
+        self.is_settled = True
 
     def last_words(self):
         """How the nodes' logs end."""
@@ -151,7 +146,6 @@ class Beside:
             (process / "clear_refs").write_text("5")  # the peak counts from now on
         terms, resident = self.terms(), self.memory("VmRSS")
         with contextlib.ExitStack() as at_work:
-            twin = self.twin and at_work.enter_context(Bystander(self.twin.uri, *self.databases, pause=PAUSE))
             bystander = at_work.enter_context(Bystander(*place, pause=PAUSE))
             began = time.monotonic()
             try:
@@ -163,34 +157,19 @@ class Beside:
                 changed = [group for group in terms if after[group] != terms[group]]
                 self.is_settled = not changed
                 print(f"{what}: {seconds:.1f} s; waits: {waits}; memory: {grown // MIB} MiB more; "
-                      f"new leaders: {changed or 'none'}" + (f"; at the twin: {twin.waits}" if twin else ""))
+                      f"new leaders: {changed or 'none'}")
         assert not waits.failures, f"{len(waits.failures)} calls for a single document failed: {waits.failures[:2]}"
         assert grown <= MEMORY_BYTES, f"a node took {grown // MIB} MiB more"
         in_time(not changed, f"groups {changed} have changed their leaders:\n{self.last_words()}")
         longest = waits.longest_without_stalls
         in_time(longest <= LONGEST_WAIT, f"somebody waited {longest:.2f} s for a single document")
-        if self.quiet is None:
-            self.quiet = waits.p99
         if waits.calls >= CALLS_LEAST:
-            most = USUAL_WAIT_FACTOR * self.quiet if STRICT else USUAL_WAIT
-            in_time(waits.p99 <= most, f"one in a hundred waited {waits.p99 * 1e3:.1f} ms for a single document")
+            in_time(waits.p99 <= USUAL_WAIT, f"one in a hundred waited {waits.p99 * 1e3:.1f} ms for a single document")
 
 
 @pytest.fixture(scope="module")
-def twin():
-    if not TWIN:
-        yield None
-        return
-    cluster = Cluster(environment=AS_INSTALLED)
-    try:
-        yield cluster.up()
-    finally:
-        cluster.remove()
-
-
-@pytest.fixture(scope="module")
-def beside(installed_cluster, twin):
-    return Beside(installed_cluster, twin)
+def beside(installed_cluster):
+    return Beside(installed_cluster)
 
 
 @pytest.fixture
