@@ -1,4 +1,4 @@
-"""Certificates of authorities that OpenSSL runs: chains, revocation, subjects, kinds of keys, and how files are saved."""
+"""Certificates of authorities that OpenSSL runs: chains, revocation, subjects, kinds of keys, and saving files."""
 
 import contextlib
 import itertools
@@ -250,7 +250,8 @@ def test_E15_a_node_does_not_start_with_a_certificate_that_its_peers_would_refus
     )
     # A node that takes the certificate fails at this.
     (tmp_path / "file").touch()
-    assert "it is not for 127.0.0.1" in cairn("serve", "--node", 1, "--data", tmp_path / "file", check=False, **settings)
+    said = cairn("serve", "--node", 1, "--data", tmp_path / "file", check=False, **settings)
+    assert "it is not for 127.0.0.1" in said
 
 
 def as_windows_saves(*files):

@@ -35,7 +35,8 @@ def wait_until_all_have(cluster, nodes):
     replicas = [replica for number in nodes for replica in cluster.status(number).values()]
     wanted = {g: max(r["appliedIndex"] for r in replicas if r["group"] == g) for g in {r["group"] for r in replicas}}
     wait("all have everything", lambda: all(
-        replica["appliedIndex"] >= wanted[group] for number in nodes for group, replica in cluster.status(number).items()))
+        replica["appliedIndex"] >= wanted[group]
+        for number in nodes for group, replica in cluster.status(number).items()))
 
 
 def start(cluster, nodes):

@@ -132,7 +132,8 @@ def test_a_cursor_goes_on_only_in_its_session_and_transaction(closed, connect):
         return raw.message({"find": "c", "batchSize": 1, "$db": "bank", **place})["cursor"]["id"]
 
     def more(cursor, **place):
-        return raw.message({"getMore": cursor, "collection": "c", "batchSize": 1, "$db": "bank", **place}).get("code", 0)
+        reply = raw.message({"getMore": cursor, "collection": "c", "batchSize": 1, "$db": "bank", **place})
+        return reply.get("code", 0)
 
     free, plain = opened(), opened(lsid=lsid)
     assert [more(free, lsid=lsid), more(free)] == [50736, 0]
