@@ -273,6 +273,7 @@ def nothing_holds_a_node(request):
 def pytest_configure(config):
     config.pluginmanager.register(timing)
     config.pluginmanager.register(node_logs)
+    config.addinivalue_line("markers", "long: takes too long for the gate, and runs in `scripts/test long`")
     config.addinivalue_line("markers", "largest_documents: writes documents of 8 to 16 MiB, which may hold a loop")
 
 

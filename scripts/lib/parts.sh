@@ -45,6 +45,8 @@ has_failed() { grep -q "^${1:-}.*FAILED$" "$part_logs/table"; }
 repeat_failures() {
     # The lines of pytest, of Swift Testing, and of the compiler or a trap.
     local name telling='^(FAILED|ERROR) |^E  |^[^ ]+\.py:[0-9]+: [A-Za-z]*(Error|Failure)|✘|error: '
+    # And those of ruff.
+    telling+='|^[^ ]+\.py:[0-9]+:[0-9]+: '
     for name in $(awk '/FAILED$/ { print $1 }' "$part_logs/table"); do
         printf '\n== what failed in %s\n' "$name"
         { grep -aE "$telling" "$part_logs/$name.output" || tail "$part_logs/$name.output"; } | tail -n 40 | cut -c -240
