@@ -2,13 +2,8 @@ import CairnFiles
 import CairnSimulator
 import CairnTestSupport
 import Foundation
+import Glibc
 import Testing
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 /// A file system to hold to the contract, with a directory to do it in.
 enum Subject: String, CaseIterable, CustomTestStringConvertible {

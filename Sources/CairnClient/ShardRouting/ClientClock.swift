@@ -1,9 +1,6 @@
 import CairnSharding
+import Glibc
 import NIOCore
-
-#if canImport(Glibc)
-    import Glibc
-#endif
 
 /// The clocks of a client's event loop.
 public final class ClientClock: RouterClock {

@@ -1,10 +1,5 @@
+import Glibc
 import Synchronization
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 /// An open file descriptor, closed when the last reference goes.
 final class Descriptor: Sendable {
@@ -32,9 +27,9 @@ final class Descriptor: Sendable {
 
     /// Linux's `O_DIRECT`, which the C library shows to those only who ask for all of GNU.
     static var directFlag: Int32 {
-        #if os(Linux) && arch(x86_64)
+        #if arch(x86_64)
             0o40000
-        #elseif os(Linux) && arch(arm64)
+        #elseif arch(arm64)
             0o200000
         #else
             0

@@ -1,10 +1,5 @@
+import Glibc
 import SystemPackage
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 /// The real disk: `pread`, `pwrite`, `fdatasync`, `rename`, directory `fsync`, `flock`.
 ///
@@ -90,13 +85,13 @@ public struct PosixFileSystem: FileSystem {
     }
 
     public func rename(_ source: String, to target: String) throws(FileError) {
-        guard Self.systemRename(source, target) == 0 else {
+        guard unsafe Glibc.rename(source, target) == 0 else {
             throw FileError(system: errno, .rename, path: source, reason: "to \(target)")
         }
     }
 
     public func link(_ source: String, to target: String) throws(FileError) {
-        guard Self.systemLink(source, target) == 0 else {
+        guard unsafe Glibc.link(source, target) == 0 else {
             throw FileError(system: errno, .link, path: target, reason: "from \(source)")
         }
     }
@@ -192,23 +187,6 @@ public struct PosixFileSystem: FileSystem {
             throw FileError(system: errno, .createDirectory, path: path)
         }
         return status.st_mode & S_IFMT == S_IFDIR
-    }
-
-    // The method names above hide the system's functions of the same names.
-    private static func systemRename(_ source: String, _ target: String) -> Int32 {
-        #if canImport(Glibc)
-            unsafe Glibc.rename(source, target)
-        #else
-            unsafe Musl.rename(source, target)
-        #endif
-    }
-
-    private static func systemLink(_ source: String, _ target: String) -> Int32 {
-        #if canImport(Glibc)
-            unsafe Glibc.link(source, target)
-        #else
-            unsafe Musl.link(source, target)
-        #endif
     }
 }
 

@@ -1,10 +1,5 @@
+import Glibc
 import Synchronization
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 /// An existing file that is written over, front to back, each write going to the disk at once and past the page cache
 /// (`O_DIRECT`): what the log is made of. A sync of such a file has no dirty pages to find and to wait for.

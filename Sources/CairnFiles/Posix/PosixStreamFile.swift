@@ -1,10 +1,5 @@
+import Glibc
 import Synchronization
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 /// A file that is written front to back past the page cache (`O_DIRECT`): the copy into the cache is dear, and
 /// throws out of it what readers need.

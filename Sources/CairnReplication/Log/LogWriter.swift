@@ -1,11 +1,6 @@
 import CairnFiles
+import Glibc
 import Synchronization
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#endif
 
 /// The log thread: takes batches from any number of loops, writes all that wait as one append, syncs once, and reports.
 ///

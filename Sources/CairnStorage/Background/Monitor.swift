@@ -1,10 +1,4 @@
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#else
-    import Darwin
-#endif
+import Glibc
 
 /// State behind a lock on whose changes threads can wait, which `Mutex` does not offer.
 ///
@@ -22,22 +16,16 @@ package final class Monitor<State>: @unchecked Sendable {
         self.state = state
         var kind = pthread_mutexattr_t()
         unsafe pthread_mutexattr_init(&kind)
-        #if canImport(Glibc)
-            // It spins for a moment before it sleeps. Most holders are done sooner than a system call is.
-            unsafe pthread_mutexattr_settype(&kind, Int32(PTHREAD_MUTEX_ADAPTIVE_NP))
-        #endif
+        // It spins for a moment before it sleeps. Most holders are done sooner than a system call is.
+        unsafe pthread_mutexattr_settype(&kind, Int32(PTHREAD_MUTEX_ADAPTIVE_NP))
         unsafe pthread_mutex_init(mutex, &kind)
         unsafe pthread_mutexattr_destroy(&kind)
-        #if canImport(Darwin)
-            unsafe pthread_cond_init(condition, nil)
-        #else
-            // A wait must not last a day because the wall clock was set back by one.
-            var attributes = pthread_condattr_t()
-            unsafe pthread_condattr_init(&attributes)
-            unsafe pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC)
-            unsafe pthread_cond_init(condition, &attributes)
-            unsafe pthread_condattr_destroy(&attributes)
-        #endif
+        // A wait must not last a day because the wall clock was set back by one.
+        var attributes = pthread_condattr_t()
+        unsafe pthread_condattr_init(&attributes)
+        unsafe pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC)
+        unsafe pthread_cond_init(condition, &attributes)
+        unsafe pthread_condattr_destroy(&attributes)
     }
 
     deinit {
@@ -70,7 +58,7 @@ package final class Monitor<State>: @unchecked Sendable {
     /// Waits until `isDone` holds, but no longer than `seconds`, whatever happens to the wall clock.
     package func wait(seconds: Double, until isDone: (State) -> Bool) {
         var deadline = timespec()
-        unsafe clock_gettime(Self.clock, &deadline)
+        unsafe clock_gettime(CLOCK_MONOTONIC, &deadline)
         let nanoseconds = deadline.tv_nsec + Int(seconds * 1e9)
         deadline.tv_sec += nanoseconds / 1_000_000_000
         deadline.tv_nsec = nanoseconds % 1_000_000_000
@@ -80,12 +68,6 @@ package final class Monitor<State>: @unchecked Sendable {
             guard unsafe pthread_cond_timedwait(condition, mutex, &deadline) == 0 else { return }
         }
     }
-
-    #if canImport(Darwin)
-        private static var clock: clockid_t { CLOCK_REALTIME }
-    #else
-        private static var clock: clockid_t { CLOCK_MONOTONIC }
-    #endif
 
     /// Waits until `body` returns something, looking again after every change.
     package func wait<Result>(_ body: (inout State) -> Result?) -> Result {

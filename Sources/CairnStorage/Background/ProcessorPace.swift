@@ -1,12 +1,5 @@
+import Glibc
 import Synchronization
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#else
-    import Darwin
-#endif
 
 /// Whether the machine has processors that nobody uses, as far as the owner of some engines has told them.
 public final class SpareProcessors: Sendable {

@@ -1,12 +1,5 @@
+import Glibc
 import Synchronization
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#else
-    import Darwin
-#endif
 
 /// Bytes a second that compactions may write, over all engines that share the limit, so that they leave the disk to those
 /// who wait for it. Flushes are not held back: writers wait for them.

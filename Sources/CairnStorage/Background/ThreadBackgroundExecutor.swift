@@ -1,10 +1,4 @@
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#else
-    import Darwin
-#endif
+import Glibc
 
 /// Threads that all engines of a process share: some for flushes, some of low priority for compactions.
 ///
@@ -63,11 +57,7 @@ public final class ThreadBackgroundExecutor: BackgroundExecutor {
         let status = unsafe pthread_create(
             &thread, nil,
             { context in
-                #if os(Linux)
-                    unsafe Unmanaged<Worker>.fromOpaque(context!).takeRetainedValue().run()
-                #else
-                    unsafe Unmanaged<Worker>.fromOpaque(context).takeRetainedValue().run()
-                #endif
+                unsafe Unmanaged<Worker>.fromOpaque(context!).takeRetainedValue().run()
                 return nil
             }, context)
         precondition(status == 0, "pthread_create: \(status)")
@@ -86,10 +76,8 @@ public final class ThreadBackgroundExecutor: BackgroundExecutor {
         }
 
         func run() {
-            #if os(Linux)
-                // On Linux this is about the calling thread alone, which has begun as nice as the one that started it.
-                _ = nice(niceness - nice(0))
-            #endif
+            // On Linux this is about the calling thread alone, which has begun as nice as the one that started it.
+            _ = nice(niceness - nice(0))
             while let job = take() { job() }
         }
 

@@ -1,6 +1,4 @@
-#if canImport(Glibc)
-    import Glibc
-#endif
+import Glibc
 
 /// Memory that only grows, handed out from chunks and given back all at once.
 ///
@@ -68,11 +66,9 @@ struct Arena: ~Copyable {
 
     /// One system call costs less than a fault for each page. It changes no byte; where it fails, the faults come.
     private static func mapPages(at address: UInt, byteCount: Int) {
-        #if canImport(Glibc)
-            // MADV_POPULATE_WRITE, since Linux 5.14.
-            let (populate, slack) = (Int32(23), address % UInt(getpagesize()))
-            _ = unsafe madvise(UnsafeMutableRawPointer(bitPattern: address - slack), byteCount + Int(slack), populate)
-        #endif
+        // MADV_POPULATE_WRITE, since Linux 5.14.
+        let (populate, slack) = (Int32(23), address % UInt(getpagesize()))
+        _ = unsafe madvise(UnsafeMutableRawPointer(bitPattern: address - slack), byteCount + Int(slack), populate)
     }
 
     private mutating func addChunk(_ byteCount: Int) {

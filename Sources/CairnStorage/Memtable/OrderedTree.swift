@@ -1,12 +1,5 @@
 import CPrefetch
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#else
-    import Darwin
-#endif
+import Glibc
 
 /// One key's value at one version, in an arena: a header of 17 bytes, the key, and the value or its address.
 @safe

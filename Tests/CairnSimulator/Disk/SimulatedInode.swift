@@ -1,12 +1,5 @@
 import CairnTestSupport
-
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#else
-    import Darwin
-#endif
+import Glibc
 
 /// A file or directory of the simulated disk: what programs see, and what would be left of it after a power cut.
 struct SimulatedInode: Sendable {
