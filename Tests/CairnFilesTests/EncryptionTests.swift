@@ -30,7 +30,6 @@ func testMasterKey(_ byte: UInt8 = 7) -> MasterKey {
         #expect(key == bytes("3cb25f25faacd57a90434f64d0362f2a2d2d0a90cf1a5a4c5db02d56ecc4c5bf"))
     }
 
-    /// Texts up to 1,024 bytes are sealed in another way than longer ones, and opened in one.
     @Test func textsOfEveryLengthComeBackFromOneSealer() throws {
         let cipher = FileCipher(.none, key: KeyMaterial.random(32))
         let sealer = cipher.makeSealer()

@@ -1,5 +1,4 @@
 import COpenSSL
-import CShortSeal
 import Synchronization
 
 /// AES-256-GCM (NIST SP 800-38D) under a key that belongs to one file, by the system's libcrypto.
@@ -56,15 +55,13 @@ public final class FileCipher: Sendable {
     /// Seals for one writer; only its owner may use it.
     public final class Sealer: Sendable {
         public let label: Label
-        private let short: ShortSeal
-        private let long: GCMContext
+        private let context: GCMContext
         private let use: DataKeyUse?
 
         fileprivate init(label: Label, key: [UInt8], use: DataKeyUse?) {
             self.label = label
             self.use = use
-            short = ShortSeal(key)
-            long = GCMContext(key, encrypts: true)
+            context = GCMContext(key, encrypts: true)
         }
 
         /// Seals what stands in `bytes` from `start` on, in place, and appends the tag.
@@ -75,11 +72,7 @@ public final class FileCipher: Sendable {
             unsafe bytes.withUnsafeMutableBytes { buffer in
                 // Safety: `count` bytes from `start` on and as many as a tag has behind them were there or just made.
                 let text = unsafe (buffer.baseAddress! + start).assumingMemoryBound(to: UInt8.self)
-                if count <= ShortSeal.bytesMax {
-                    unsafe short.seal(text, count, tag: text + count, nonce)
-                } else {
-                    unsafe long.seal(text, count, tag: text + count, nonce)
-                }
+                unsafe context.seal(text, count, tag: text + count, nonce)
             }
         }
     }
@@ -125,31 +118,6 @@ extension FileCipher.Nonce {
         let bytes = (wide.littleEndian, narrow.littleEndian)
         // Safety: twelve bytes without gaps, as the layout of a pair with the wider number first is.
         return unsafe withUnsafeBytes(of: bytes) { unsafe body($0.baseAddress!.assumingMemoryBound(to: UInt8.self)) }
-    }
-}
-
-/// One expanded key for texts so short that what EVP does around a text would cost more than the text: nearly every record
-/// of a log. What it makes is what ``GCMContext`` makes.
-///
-// Safety: `@unchecked Sendable`, because one sealer alone has it, and only the sealer's owner uses that: never two threads at
-// once. The pointer is made in `init`, freed in `deinit`, and leaves this class nowhere.
-@safe
-private final class ShortSeal: @unchecked Sendable {
-    static let bytesMax = Int(CAIRN_SHORT_SEAL_MAX)
-    private let seal: OpaquePointer
-
-    init(_ key: [UInt8]) {
-        guard let seal = unsafe cairn_short_seal_new(key) else { preconditionFailure("libcrypto has no AES-256") }
-        unsafe self.seal = seal
-    }
-
-    deinit { unsafe cairn_short_seal_free(seal) }
-
-    func seal(
-        _ text: UnsafeMutablePointer<UInt8>, _ count: Int, tag: UnsafeMutablePointer<UInt8>, _ nonce: FileCipher.Nonce
-    ) {
-        let status = unsafe nonce.withBytes { unsafe cairn_short_seal_apply(seal, text, count, $0, tag) }
-        precondition(status == 1, "libcrypto did not seal \(count) bytes")
     }
 }
 
