@@ -97,7 +97,6 @@ public struct PosixFileSystem: FileSystem {
     }
 
     public func remove(_ path: String) throws(FileError) {
-        if try GradualDeletion.removes(path) { return }
         // While it is open its blocks stay, for the reaper to free.
         let last = FileReaper.relievesThisThread ? try? Descriptor(path, O_RDONLY | O_NONBLOCK, .remove) : nil
         defer { try? last?.close() }

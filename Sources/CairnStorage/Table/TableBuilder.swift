@@ -16,8 +16,6 @@ struct TableBuilder {
     /// Takes blocks that would otherwise have to be read from the disk again.
     private let cache: BlockCache?
     private let isInMemory: () -> Bool
-    /// What the cache has taken since the heap was given pages for it.
-    private var bytesSincePreparation = 0
 
     private var block: BlockBuilder
     /// Whether the block has an entry that was not superseded yet.
@@ -130,11 +128,6 @@ struct TableBuilder {
         // Of a large document that changes often, former versions would fill the cache, and hardly anybody asks for
         // them.
         if let cache, isInMemory(), count < (isBlockCurrent ? Self.cachedBytesMax : BlockBuilder.largeBytes) {
-            if bytesSincePreparation >= HeapPages.stepBytes {
-                HeapPages.prepare()
-                bytesSincePreparation = 0
-            }
-            bytesSincePreparation += count
             // Of its own size: the builder's buffer has room to spare, and is used again.
             var copy: [UInt8] = []
             copy.reserveCapacity(count)
