@@ -172,10 +172,8 @@ extension Engine {
         try body()
     }
 
-    func mergePlan(
-        of compaction: Compaction, _ retained: RetainedVersions, cacheUse: CacheUse = .passing
-    ) throws(StorageError) -> MergePlan {
-        try MergePlan(compaction, retained, sparedBytesMin: UInt64(options.tableBytesMax) / 4, cacheUse: cacheUse)
+    func mergePlan(of compaction: Compaction, _ retained: RetainedVersions) throws(StorageError) -> MergePlan {
+        try MergePlan(compaction, retained, sparedBytesMin: UInt64(options.tableBytesMax) / 4)
     }
 
     /// Carries out one compaction; on an error the tree is as it was.
@@ -190,8 +188,8 @@ extension Engine {
             work.change { $0.compactions += 1 }
             return
         }
-        let blocks = MergedBlocks(pace: makePace(for: .compaction))
-        let plan = try mergePlan(of: compaction, retained, cacheUse: .planning(blocks))
+        let blocks = MergedBlocks()
+        let plan = try mergePlan(of: compaction, retained)
         var children: [InternalIterator] = []
         for (level, tables) in Dictionary(grouping: plan.merged, by: \.level).sorted(by: { $0.key < $1.key }) {
             let tables = tables.map(\.table)

@@ -8,8 +8,6 @@ extension Engine {
     public func flush() throws(StorageError) {
         try checkWritable()
         try locked { writer throws(StorageError) in freeze(&writer) }
-        work.change { $0.hurried += 1 }
-        defer { work.withLock { $0.hurried -= 1 } }
         try flushFrozen()
     }
 

@@ -227,8 +227,6 @@ struct WorkState {
     /// The log's next segment is being made.
     var isPreparing = false
     var isClosing = false
-    /// Threads that wait for what is frozen to be in tables.
-    var hurried = 0
     /// Why the last work of a kind failed, until one succeeds.
     var errors: [BackgroundWork: StorageError] = [:]
     var appliesSinceError = 0
@@ -245,6 +243,4 @@ struct WorkState {
     var stallTime = Duration.zero
 
     var isCompacting: Bool { isAlone || !claims.isEmpty }
-    /// Whether somebody waits for background work to end.
-    var isHurried: Bool { isClosing || hurried > 0 || waitingAlone > 0 }
 }

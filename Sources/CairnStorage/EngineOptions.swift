@@ -76,19 +76,6 @@ public struct EngineOptions: Sendable {
     /// Holds compactions back, over all engines that share it; nil does not.
     public var compactionRate: RateLimit?
 
-    /// The share of the disk's time that a flush or a compaction takes while nobody waits for it, above 0 and up to 1.
-    ///
-    /// Below 1 it pauses between its writes, so that logs on the same disk are synced meanwhile. The pauses become shorter as
-    /// the next memtable fills, or as tables gather in level 0.
-    public var backgroundDiskShare = 1.0
-
-    /// Holds flushes and compactions that nobody waits for to a share of the processors' time; nil lets them take all.
-    /// Goes with a ``backgroundDiskShare`` below 1.
-    public var spareProcessors: SpareProcessors?
-
-    /// Whom flushes and compactions make way for. Goes with a ``backgroundDiskShare`` below 1.
-    package var rightOfWay: RightOfWay?
-
     /// Decoded blocks, shared by all engines of a process; nil makes a small one of the engine's own.
     public var blockCache: BlockCache?
 
@@ -119,8 +106,6 @@ public struct EngineOptions: Sendable {
             (0...TableSet.levelCount).contains(uncompressedLevels),
             "uncompressedLevels is between 0 and \(TableSet.levelCount)")
         try require((1...64).contains(compactionsMax), "compactionsMax is between 1 and 64")
-        try require(
-            backgroundDiskShare > 0 && backgroundDiskShare <= 1, "backgroundDiskShare is above 0 and at most 1")
         return self
     }
 }

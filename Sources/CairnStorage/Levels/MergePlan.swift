@@ -17,9 +17,7 @@ struct MergePlan {
     ///
     /// - Parameter sparedBytesMin: Smaller tables are merged in any case, so that no more than one small table is left between two
     ///   that were spared.
-    init(
-        _ compaction: Compaction, _ retained: RetainedVersions, sparedBytesMin: UInt64, cacheUse: CacheUse
-    ) throws(StorageError) {
+    init(_ compaction: Compaction, _ retained: RetainedVersions, sparedBytesMin: UInt64) throws(StorageError) {
         for (_, table) in compaction.inputs where table.description.rangeTombstones > 0 {
             tombstones += try table.reader().tombstones.tombstones
         }
@@ -31,7 +29,7 @@ struct MergePlan {
                 deleted.append(table)
             } else if level < compaction.outputLevel {
                 merged.append((level, table))
-                upper.append(try table.reader().makeIterator(cacheUse))
+                upper.append(try table.reader().makeIterator(.passing))
             } else if !upper.isEmpty, table.description.byteCount >= sparedBytesMin, try isSpared(table, by: upper) {
                 spared.append(table)
             } else {

@@ -21,8 +21,6 @@ struct TableMerge {
     /// Asked now and then; the merge stops with an error when it says so.
     let isCancelled: () -> Bool
 
-    private var work: BackgroundWork { bottom == nil ? .flush : .compaction }
-
     /// - Returns: the new tables, in key order. On an error the files that were begun are left to the caller, whom
     ///   `began` told their numbers.
     func run(
@@ -45,8 +43,7 @@ struct TableMerge {
             return try mappingFileErrors { () throws(FileError) in
                 try TableBuilder(
                     number: number, level: bottom?.level ?? 0, directory: engine.directory,
-                    fileSystem: engine.fileSystem, options: engine.options,
-                    pace: engine.makePace(for: work), isInMemory: isInMemory)
+                    fileSystem: engine.fileSystem, options: engine.options, isInMemory: isInMemory)
             }
         }
         func finish(before cutTo: [UInt8]?) throws(StorageError) {
@@ -83,8 +80,6 @@ struct TableMerge {
         var pending: [(version: UInt64, isSuperseded: Bool)] = []
         var isBottom = false
         var steps = 0
-        var pace = engine.makeProcessorPace(for: work)
-        var sliceBytes = 0
 
         try source.seekToFirst()
         while source.isValid {
@@ -125,11 +120,6 @@ struct TableMerge {
                 }
             }
             supersededAt = version
-            sliceBytes &+= ProcessorPace.entryBytes &+ source.lentValue.count
-            if sliceBytes >= ProcessorPace.sliceBytes {
-                pace?.endSlice()
-                sliceBytes = 0
-            }
             try source.next()
         }
         for fence in fences { try finish(before: fence) }

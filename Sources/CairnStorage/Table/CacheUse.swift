@@ -4,8 +4,6 @@ enum CacheUse {
     case full
     /// It takes blocks from there, and leaves none: for whoever comes by once.
     case passing
-    /// As `passing`, and long blocks come from the disk at the pace of a merge that has yet to begin.
-    case planning(MergedBlocks)
     /// As `passing`, for a merge: what it writes takes the place of what it reads.
     case merging(MergedBlocks)
     /// It reads everything from the disk, as a scrub does.
@@ -17,10 +15,6 @@ final class MergedBlocks {
     /// Blocks that came out of the cache and have no successor there yet. A merge reads ahead, one block of each table, so that several may
     /// come before the first that it writes.
     private var cached = 0
-    /// For the long blocks that come from the disk.
-    let pace: WritePace?
-
-    init(pace: WritePace? = nil) { self.pace = pace }
 
     func noteCached() { cached += 1 }
 

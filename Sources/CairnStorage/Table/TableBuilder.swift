@@ -12,7 +12,6 @@ struct TableBuilder {
     private let sealer: FileCipher.Sealer?
     private var description = TableDescription()
     private let rate: RateLimit?
-    private var pace: WritePace?
     /// Takes blocks that would otherwise have to be read from the disk again.
     private let cache: BlockCache?
     private let isInMemory: () -> Bool
@@ -35,21 +34,21 @@ struct TableBuilder {
     private var pendingHandle: BlockHandle?
 
     private static let writeBytes = 256 << 10
+    /// The most that one write hands to the disk.
+    static let pieceBytes = 1 << 20
     /// What a table's blocks may decode to: a value's limit and its key's, and the room around them.
     static let blockBytesMax = WriteBatch.valueBytesMax + 4 * WriteBatch.keyBytesMax
 
     /// - Parameters:
     ///   - level: Where the table will stand, which decides how dear its bytes are.
     ///   - path: Where the file is made; nil is its place in `directory`.
-    ///   - pace: How the disk is left to others meanwhile; nil takes all of it.
     ///   - isInMemory: Asked for each block: whether what it is made of was in memory. Then the block goes to the cache, if the table passes
     ///     the system's.
     init(
         number: UInt64, level: Int, directory: String, path: String? = nil, fileSystem: any FileSystem,
-        options: EngineOptions, pace: WritePace? = nil, isInMemory: @escaping () -> Bool = { false }
+        options: EngineOptions, isInMemory: @escaping () -> Bool = { false }
     ) throws(FileError) {
         self.options = options
-        self.pace = pace
         cache = options.tablesPassPageCache ? options.blockCache : nil
         self.isInMemory = isInMemory
         rate = level == 0 ? nil : options.compactionRate
@@ -146,7 +145,6 @@ struct TableBuilder {
             // All versions of a key are in one table, so those of a long value make an upper level gigabytes long.
             if Snappy.estimatedShare(of: block.bytes[...]) <= 0.5 { codec.compression = options.compression }
         }
-        pace?.isAtLongBlock = block.bytes.count >= WritePace.longBlockBytes
         guard block.bytes.count >= Self.writeBytes, codec.compression == .none, sealer == nil else {
             return try write(block.bytes, codec)
         }
@@ -199,10 +197,8 @@ struct TableBuilder {
     private mutating func put(_ bytes: [UInt8]) throws(FileError) {
         var done = 0
         while done < bytes.count {
-            let piece = done..<min(bytes.count, done + (pace?.bytesAtOnce ?? WritePace.pieceBytes))
-            let start = ContinuousClock.now
+            let piece = done..<min(bytes.count, done + Self.pieceBytes)
             try unsafe file.write(bytes.span.bytes.extracting(piece), at: written)
-            pace?.wrote(since: start)
             rate?.pass(piece.count)
             written += UInt64(piece.count)
             done = piece.upperBound

@@ -202,23 +202,10 @@ final class TableReader: Sendable {
                 merged.noteCached()
                 return block
             }
-            if let block = try readIfLong(handle, at: merged.pace) { return block }
-        case .planning(let merged):
-            if let block = cache.block(key) { return block }
-            if let block = try readIfLong(handle, at: merged.pace) { return block }
         case .none: break
         }
         var reads: UInt64 = 0
         return try readBlock(handle, fillsCache: fillsCache, mode: mode, &reads)
-    }
-
-    private func readIfLong(_ handle: BlockHandle, at pace: WritePace?) throws(StorageError) -> ArraySlice<UInt8>? {
-        guard handle.byteCount > WritePace.pieceBytes, let pace else { return nil }
-        guard handle.ends(by: indexOffset) else { throw malformed(indexOffset) }
-        return try mappingFileErrors { () throws(FileError) in
-            let stored = try pace.read(Int(handle.byteCount), at: handle.offset, from: file)
-            return try codec.decode(stored[...], fileID: fileID, offset: handle.offset, path: path)
-        }
     }
 
     private func readBlock(
