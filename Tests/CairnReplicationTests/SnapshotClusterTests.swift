@@ -42,20 +42,6 @@ struct SnapshotClusterTests {
         return cluster
     }
 
-    @Test func F12_snapshotsStaySlowForSomeSecondsAfterTheProcessorsWereBusy() throws {
-        let cluster = try SimulatedCluster(seed: 1, groups: 1) { _ in }
-        try cluster.run { cluster.hasAllLeaders }
-        let host = try #require(cluster.nodes[0].host)
-        let full = host.snapshotSpeed
-        host.hasIdleProcessors = false
-        try cluster.run(milliseconds: 100)
-        host.hasIdleProcessors = true
-        try cluster.run(milliseconds: 4_000)
-        #expect(host.snapshotSpeed == full / 48)
-        try cluster.run(milliseconds: 1_100)
-        #expect(host.snapshotSpeed == full)
-    }
-
     func lagging(_ cluster: SimulatedCluster) -> SimulatedNode {
         cluster.nodes.min { $0.tablets[cluster.groups[0]]!.appliedIndex < $1.tablets[cluster.groups[0]]!.appliedIndex }!
     }

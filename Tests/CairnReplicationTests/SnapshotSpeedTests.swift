@@ -6,7 +6,7 @@ import Testing
 
 @Suite("the speed of snapshots")
 struct SnapshotSpeedTests {
-    private static let bytesPerSecond: UInt64 = 20_000
+    private static let bytesPerSecond: UInt64 = 2_500
     private let cluster: SimulatedCluster
     private let host: GroupHost
 
@@ -47,9 +47,9 @@ struct SnapshotSpeedTests {
     }
 
     @Test func F12_aSnapshotThatWaitsBehindAnotherIsNotGivenUp() throws {
-        host.hasIdleProcessors = false
         try replaceThirdNode(in: cluster.groups)
         let begun = senders
+        try #require(begun[0].totalBytes > Self.bytesPerSecond, "the second has to wait for longer than its timeout")
         try #require(try cluster.run(limit: 180_000) { cluster.isPlaced })
         #expect(begun.map(\.acknowledged) == begun.map(\.totalBytes))
         try cluster.expectLevel()
@@ -57,7 +57,6 @@ struct SnapshotSpeedTests {
 
     @Test func F12_aSnapshotThatCommitsWaitForGoesFirstAndAtFullSpeed() throws {
         let (moved, stuck) = (cluster.groups[0], cluster.groups[1])
-        host.hasIdleProcessors = false
         cluster.isolate(NodeID(2))
         let end = cluster.now + 3_000 * SimulatedCluster.millisecond
         try cluster.run(limit: 4_000) {
@@ -68,21 +67,12 @@ struct SnapshotSpeedTests {
         cluster.heal()
         try #require(try cluster.run { senders.count == 2 })
         let (other, vital) = (senders[0], senders[1])
-        #expect(host.snapshotSpeed == Self.bytesPerSecond / 8)
+        #expect(host.snapshotSpeed == Self.bytesPerSecond)
 
         cluster.nodes[2].kill()
         try #require(try cluster.run(limit: 1_000) { host.snapshotSpeed == Self.bytesPerSecond * 4 })
         try #require(try cluster.run { vital.acknowledged == vital.totalBytes })
         #expect(other.acknowledged < other.totalBytes)
-        #expect(try cluster.run(limit: 1_000) { host.snapshotSpeed <= Self.bytesPerSecond / 8 })
-    }
-
-    @Test func F12_aMoveLeavesMoreToClientsThanARepair() throws {
-        host.hasIdleProcessors = false
-        try replaceThirdNode(in: cluster.groups)
-        #expect(host.snapshotSpeed == Self.bytesPerSecond / 48)
-        cluster.nodes[2].kill()
-        #expect(try cluster.run(limit: 1_000) { host.snapshotSpeed == Self.bytesPerSecond / 8 })
-        #expect(!senders.isEmpty)
+        #expect(try cluster.run(limit: 1_000) { host.snapshotSpeed <= Self.bytesPerSecond })
     }
 }

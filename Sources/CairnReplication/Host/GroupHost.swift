@@ -107,10 +107,6 @@ public final class GroupHost {
     var nextTransfer: UInt64 = 1
     /// Snapshot bytes that may be sent now.
     var snapshotBudget: UInt64 = 0
-    /// Whether the machine has processors to spare, as far as the owner knows. Where it has not, snapshots leave them
-    /// to clients.
-    public var hasIdleProcessors = true
-    var snapshotsAreSlowUntil: UInt64 = 0
     /// Whether a group could commit nothing without its snapshot at the last tick. Those of other groups wait then.
     var hasVitalSnapshot = false
     /// Where the files of snapshots are synced; nil for on the loop.

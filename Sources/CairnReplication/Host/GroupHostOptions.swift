@@ -39,9 +39,8 @@ public struct GroupHostOptions: Hashable, Sendable {
     public var snapshotChunkBytes = 256 << 10
     /// Snapshot bytes that may be on the way without an acknowledgement.
     public var snapshotWindowBytes: UInt64 = 2 << 20
-    /// Snapshot bytes a second that this host sends, over all its groups. Where no processor was to spare lately
-    /// (``GroupHost/hasIdleProcessors``) it is divided by 48, or by 8 while one of those groups lacks a voter. When
-    /// the log cannot be held back for much longer, or commits wait for a snapshot, it is four times as much.
+    /// Snapshot bytes a second that this host sends, over all its groups. When the log cannot be held back for much
+    /// longer, or commits wait for a snapshot, it is four times as much.
     public var snapshotBytesPerSecond: UInt64 = 64 << 20
     /// Silence after which a sender goes back to the last acknowledged byte.
     public var snapshotRetryNanoseconds: UInt64 = 1_000_000_000

@@ -14,9 +14,6 @@ extension GroupHost {
     private static let incomingPrefix = "incoming-"
     private static let outgoingPrefix = "outgoing-"
     private static let failurePause: UInt64 = 1_000_000_000
-    /// For so long after the processors were last busy, snapshots stay slow. Clients' load comes in waves, and at full
-    /// speed the next one would have half of a small machine until the owner looks again.
-    private static let busyMemory: UInt64 = 5_000_000_000
 
     func groupDirectory(_ group: GroupID) -> String {
         "\(directory)/\(group.rawValue)"
@@ -38,7 +35,6 @@ extension GroupHost {
     func tickSnapshots(elapsed: UInt64) {
         // A chunk and a tenth of a second's worth may be saved up, so that a late tick does not slow the stream down.
         let seconds = Double(min(elapsed, 1_000_000_000)) / 1_000_000_000
-        if !hasIdleProcessors { snapshotsAreSlowUntil = now + Self.busyMemory }
         hasVitalSnapshot = active.contains(where: commitsWaitForSnapshot)
         let speed = snapshotSpeed
         snapshotBudget = min(
@@ -69,11 +65,7 @@ extension GroupHost {
             }
         }
         // A snapshot that comes too late is followed by the next one, which costs more than any haste.
-        if isUrgent || hasVitalSnapshot { return options.snapshotBytesPerSecond * 4 }
-        guard now < snapshotsAreSlowUntil else { return options.snapshotBytesPerSecond }
-        let isRepair = active.contains { !$0.senders.isEmpty && lacksVoter($0) }
-        // A group with all its voters is at no risk while it waits, so its clients come first.
-        return options.snapshotBytesPerSecond / (isRepair ? 8 : 48)
+        return options.snapshotBytesPerSecond * (isUrgent || hasVitalSnapshot ? 4 : 1)
     }
 
     /// Whether a group that is led here has a majority only with those that it sends snapshots. To leave room for its
@@ -84,15 +76,6 @@ extension GroupHost {
         let answering = Set(status.peers.filter(\.isActive).map(\.node) + [node])
         return status.configuration.isQuorum(answering)
             && !status.configuration.isQuorum(answering.subtracting(replica.senders.map(\.peer)))
-    }
-
-    /// Whether a group that is led here has fewer voters at work than it should, and so would survive fewer losses.
-    private func lacksVoter(_ replica: Replica) -> Bool {
-        let status = replica.core.status
-        let followers = status.peers.count {
-            status.configuration.isVoter($0.node) && $0.isActive && replica.refills[$0.node] == nil
-        }
-        return 1 + followers < (replica.wantedVoters ?? status.configuration.voters).count
     }
 
     func endSnapshots(of replica: Replica) {
