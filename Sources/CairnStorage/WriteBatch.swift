@@ -219,28 +219,33 @@ public struct WriteBatch: Sendable, Hashable {
         func malformed(_ what: String, _ offset: Int) -> StorageError {
             StorageError(.invalidArgument, "write batch: \(what)", offset: UInt64(offset))
         }
-        var reader = ByteReader(view)
-        guard let format = reader.byte() else { throw malformed("no format version", 0) }
+        var reader = BorrowedReader(view)
+        guard let format = try? reader.integer(UInt8.self) else { throw malformed("no format version", 0) }
         guard format == formatVersion else {
             throw StorageError(.unsupportedFormat, "write batch of format \(format)", offset: 0)
         }
-        guard let count = reader.uint32() else { throw malformed("no count", 1) }
+        guard let count = try? reader.integer(UInt32.self) else { throw malformed("no count", 1) }
         var ranges = 0
         for _ in 0..<count {
             let start = reader.offset
-            guard let byte = reader.byte(), let kind = EntryKind(rawValue: byte) else {
+            guard let byte = try? reader.integer(UInt8.self), let kind = EntryKind(rawValue: byte) else {
                 throw malformed("unknown operation", start)
             }
-            guard let keyBytes = reader.length(), keyBytes <= keyBytesMax, let key = reader.take(keyBytes) else {
+            guard let keyBytes = try? reader.length(), keyBytes <= keyBytesMax,
+                let key = try? reader.slice(count: keyBytes)
+            else {
                 throw malformed("key length", start)
             }
             switch kind {
             case .delete: break
             case .put:
-                guard let valueBytes = reader.length(), valueBytes <= valueBytesMax, reader.take(valueBytes) != nil
+                guard let valueBytes = try? reader.length(), valueBytes <= valueBytesMax,
+                    (try? reader.slice(count: valueBytes)) != nil
                 else { throw malformed("value length", start) }
             case .deleteRange:
-                guard let endBytes = reader.length(), endBytes <= keyBytesMax, let end = reader.take(endBytes) else {
+                guard let endBytes = try? reader.length(), endBytes <= keyBytesMax,
+                    let end = try? reader.slice(count: endBytes)
+                else {
                     throw malformed("end key length", start)
                 }
                 guard key.compare(end) < 0 else { throw malformed("empty range", start) }
@@ -256,11 +261,11 @@ public struct WriteBatch: Sendable, Hashable {
     /// The batch was validated when it was made, so a failure to decode here is a bug and traps.
     func forEachBorrowed(_ body: (Int, EntryKind, BorrowedBytes, BorrowedBytes) -> Void) {
         encodedSlice.withBorrowedBytes { view in
-            var reader = ByteReader(view, from: Self.headerBytes)
+            var reader = BorrowedReader(view, from: Self.headerBytes)
             for position in 0..<count {
-                let kind = EntryKind(rawValue: reader.byte()!)!
-                let key = reader.take(reader.length()!)!
-                let value = kind == .delete ? .empty : reader.take(reader.length()!)!
+                let kind = EntryKind(rawValue: try! reader.integer())!
+                let key = try! reader.slice(count: reader.length())
+                let value = kind == .delete ? .empty : try! reader.slice(count: reader.length())
                 body(position, kind, key, value)
             }
         }

@@ -1,3 +1,5 @@
+import CairnIdentifiers
+
 /// Cuts a stream of bytes into messages.
 ///
 /// Bytes go in with ``feed(_:)`` as they arrive, whole messages come out of ``next()``. A length is checked before
@@ -53,8 +55,8 @@ public struct FrameDecoder: Sendable {
     ///   that.
     public mutating func next() throws(WireError) -> ArraySlice<UInt8>? {
         guard buffer.count - start >= 4 else { return nil }
-        var reader = ByteReader(buffer[start...])
-        let length = Int(try reader.int32())
+        var reader = WireReader(buffer[start...])
+        let length = Int(try reader.integer(Int32.self))
         guard length >= MessageHeader.byteCount, length <= messageBytesMax else { throw .lengthOutOfBounds(length) }
         if buffer.count - start >= MessageHeader.byteCount {
             let header = try MessageHeader(parsing: buffer[start...])

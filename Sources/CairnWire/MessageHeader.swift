@@ -1,3 +1,5 @@
+import CairnIdentifiers
+
 /// The 16 bytes that open every message of MongoDB's wire protocol: four little-endian 32-bit integers.
 ///
 /// Source: MongoDB wire protocol, "Standard Message Header".
@@ -25,18 +27,18 @@ public struct MessageHeader: Hashable, Sendable {
     ///
     /// - Throws: ``WireError/truncated`` when there are fewer.
     public init(parsing bytes: ArraySlice<UInt8>) throws(WireError) {
-        var reader = ByteReader(bytes)
-        length = try reader.int32()
-        requestID = try reader.int32()
-        responseTo = try reader.int32()
-        opCode = try reader.int32()
+        var reader = WireReader(bytes)
+        length = try reader.integer(Int32.self)
+        requestID = try reader.integer(Int32.self)
+        responseTo = try reader.integer(Int32.self)
+        opCode = try reader.integer(Int32.self)
     }
 
     package func append(to bytes: inout [UInt8]) {
-        bytes.appendInt32(length)
-        bytes.appendInt32(requestID)
-        bytes.appendInt32(responseTo)
-        bytes.appendInt32(opCode)
+        bytes.append(littleEndian: length)
+        bytes.append(littleEndian: requestID)
+        bytes.append(littleEndian: responseTo)
+        bytes.append(littleEndian: opCode)
     }
 }
 

@@ -1,5 +1,6 @@
 import CSnappy
 import CZlib
+import CairnIdentifiers
 
 /// The compressors that two ends can agree on in `hello`.
 public enum Compressor: UInt8, Sendable, CaseIterable {
@@ -37,10 +38,10 @@ public enum OpCompressed {
         _ message: ArraySlice<UInt8>, messageBytesMax: Int = WireLimits.messageBytesMax
     ) throws(WireError) -> (message: [UInt8], compressor: Compressor) {
         let outer = try MessageHeader(parsing: message)
-        var reader = ByteReader(message.dropFirst(MessageHeader.byteCount))
-        let code = try reader.int32()
-        let claimed = Int(try reader.int32())
-        let id = try reader.byte()
+        var reader = WireReader(message.dropFirst(MessageHeader.byteCount))
+        let code = try reader.integer(Int32.self)
+        let claimed = Int(try reader.integer(Int32.self))
+        let id = try reader.integer(UInt8.self)
         guard let opCode = OpCode(rawValue: code), opCode == .message || opCode == .query else {
             throw .unknownOpCode(code)
         }
@@ -67,8 +68,8 @@ public enum OpCompressed {
         guard let header = try? MessageHeader(parsing: message), header.opCode == OpCode.compressed.rawValue else {
             return nil
         }
-        var reader = ByteReader(message.dropFirst(MessageHeader.byteCount + 4))
-        return (try? reader.int32()).map { Int($0) }
+        var reader = WireReader(message.dropFirst(MessageHeader.byteCount + 4))
+        return (try? reader.integer(Int32.self)).map { Int($0) }
     }
 
     /// Packs a whole message (header included) with `compressor`.
@@ -87,8 +88,8 @@ public enum OpCompressed {
             length: Int32(MessageHeader.byteCount + 9 + packed.count), requestID: header.requestID,
             responseTo: header.responseTo, opCode: .compressed
         ).append(to: &bytes)
-        bytes.appendInt32(header.opCode)
-        bytes.appendInt32(Int32(body.count))
+        bytes.append(littleEndian: header.opCode)
+        bytes.append(littleEndian: Int32(body.count))
         bytes.append(compressor.rawValue)
         bytes.append(contentsOf: packed)
         return bytes

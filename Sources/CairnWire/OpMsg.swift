@@ -1,5 +1,6 @@
 import CCRC32C
 import CairnBSON
+import CairnIdentifiers
 
 /// MongoDB's message for commands and their replies: flags, one body document, and named sequences of documents
 /// that stand for array fields of the body.
@@ -21,8 +22,8 @@ public struct OpMsg: Sendable {
 
         /// Reads the flags of `message`, whose sections may be anything.
         package init(of message: ArraySlice<UInt8>) throws(WireError) {
-            var reader = ByteReader(message.dropFirst(MessageHeader.byteCount))
-            self.init(rawValue: UInt32(bitPattern: try reader.int32()))
+            var reader = WireReader(message.dropFirst(MessageHeader.byteCount))
+            self.init(rawValue: try reader.integer(UInt32.self))
         }
     }
 
@@ -64,28 +65,28 @@ public struct OpMsg: Sendable {
 
     /// - Parameter checksText: false lets names and strings pass that are not UTF-8.
     package init(parsing message: ArraySlice<UInt8>, checksText: Bool) throws(WireError) {
-        var reader = ByteReader(message.dropFirst(MessageHeader.byteCount))
-        let bits = UInt32(bitPattern: try reader.int32())
+        var reader = WireReader(message.dropFirst(MessageHeader.byteCount))
+        let bits = try reader.integer(UInt32.self)
         guard bits & Flags.required & ~Flags.known == 0 else { throw .unknownFlags(bits) }
         flags = Flags(rawValue: bits)
         if flags.contains(.checksumPresent) {
             guard reader.remaining >= 4 else { throw .truncated }
-            var tail = ByteReader(message.suffix(4))
-            let claimed = UInt32(bitPattern: try tail.int32())
+            var tail = WireReader(message.suffix(4))
+            let claimed = try tail.integer(UInt32.self)
             guard CRC32C.checksum(message.dropLast(4)) == claimed else { throw .checksumMismatch }
-            reader = ByteReader(reader.rest.dropLast(4))
+            reader = WireReader(reader.rest.dropLast(4))
         }
         var foundBody: Document?
         sequences = []
         while reader.remaining > 0 {
-            switch try reader.byte() {
+            switch try reader.integer(UInt8.self) {
             case 0:
                 guard foundBody == nil else { throw .malformedSections("two bodies") }
                 foundBody = try Self.document(from: &reader, checksText)
             case 1:
-                let size = Int(try reader.int32())
+                let size = Int(try reader.integer(Int32.self))
                 guard size >= 4 else { throw .truncated }
-                var section = ByteReader(try reader.bytes(size - 4))
+                var section = WireReader(try reader.slice(count: size - 4))
                 let name = try section.cString()
                 guard !name.isEmpty else { throw .malformedSections("a sequence without a name") }
                 guard sequences.count < Self.sequencesMax else {
@@ -107,11 +108,11 @@ public struct OpMsg: Sendable {
         body = foundBody
     }
 
-    private static func document(from reader: inout ByteReader, _ checksText: Bool) throws(WireError) -> Document {
+    private static func document(from reader: inout WireReader, _ checksText: Bool) throws(WireError) -> Document {
         var peek = reader
-        let length = Int(try peek.int32())
+        let length = Int(try peek.integer(Int32.self))
         guard length >= 5 else { throw .truncated }
-        let bytes = try reader.bytes(length)
+        let bytes = try reader.slice(count: length)
         do { return try checksText ? Document(validating: bytes) : Document(validatingStructure: bytes) } catch {
             throw .document(error)
         }
@@ -125,7 +126,7 @@ public struct OpMsg: Sendable {
         }
         bytes.reserveCapacity(MessageHeader.byteCount + 9 + body.byteCount + appendix.byteCount + sequenceBytes)
         MessageHeader(requestID: requestID, responseTo: responseTo, opCode: .message).append(to: &bytes)
-        bytes.appendInt32(Int32(bitPattern: flags.rawValue))
+        bytes.append(littleEndian: flags.rawValue)
         bytes.append(0)
         let bodyAt = bytes.count
         bytes.append(contentsOf: body.bytes)
@@ -133,20 +134,20 @@ public struct OpMsg: Sendable {
             bytes.removeLast()
             bytes.append(contentsOf: appendix.elementBytes)
             bytes.append(0)
-            bytes.replaceInt32(at: bodyAt, with: Int32(bytes.count - bodyAt))
+            bytes.store(Int32(bytes.count - bodyAt), at: bodyAt)
         }
         for sequence in sequences {
             bytes.append(1)
             let sizeAt = bytes.count
-            bytes.appendInt32(0)
+            bytes.append(littleEndian: Int32(0))
             bytes.append(contentsOf: sequence.name.utf8)
             bytes.append(0)
             for document in sequence.documents { bytes.append(contentsOf: document.bytes) }
-            bytes.replaceInt32(at: sizeAt, with: Int32(bytes.count - sizeAt))
+            bytes.store(Int32(bytes.count - sizeAt), at: sizeAt)
         }
         let checksummed = flags.contains(.checksumPresent)
-        bytes.replaceInt32(at: 0, with: Int32(bytes.count + (checksummed ? 4 : 0)))
-        if checksummed { bytes.appendInt32(Int32(bitPattern: CRC32C.checksum(bytes[...]))) }
+        bytes.store(Int32(bytes.count + (checksummed ? 4 : 0)), at: 0)
+        if checksummed { bytes.append(littleEndian: CRC32C.checksum(bytes[...])) }
         return bytes
     }
 
@@ -158,10 +159,10 @@ public struct OpMsg: Sendable {
         let bodyBytes = body.byteCount + appendix.elementBytes.count
         var head: [UInt8] = []
         MessageHeader(requestID: requestID, responseTo: responseTo, opCode: .message).append(to: &head)
-        head.appendInt32(Int32(bitPattern: flags.rawValue))
+        head.append(littleEndian: flags.rawValue)
         head.append(0)
-        head.replaceInt32(at: 0, with: Int32(head.count + bodyBytes))
-        head.appendInt32(Int32(bodyBytes))
+        head.store(Int32(head.count + bodyBytes), at: 0)
+        head.append(littleEndian: Int32(bodyBytes))
         return [head[...], body.elementBytes, appendix.elementBytes + [0]]
     }
 }

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnIdentifiers
 
 /// The query of the protocol's first generation. Drivers still open a connection with it (`isMaster` on
 /// `admin.$cmd`), so commands on `$cmd` are understood; nothing else is.
@@ -11,15 +12,15 @@ public struct OpQuery: Sendable {
 
     /// - Throws: ``WireError`` when a field runs over the end or the document is not valid.
     public init(parsing message: ArraySlice<UInt8>) throws(WireError) {
-        var reader = ByteReader(message.dropFirst(MessageHeader.byteCount))
-        _ = try reader.int32()
+        var reader = WireReader(message.dropFirst(MessageHeader.byteCount))
+        _ = try reader.integer(Int32.self)
         namespace = try reader.cString()
-        _ = try reader.int32()
-        _ = try reader.int32()
+        _ = try reader.integer(Int32.self)
+        _ = try reader.integer(Int32.self)
         var peek = reader
-        let length = Int(try peek.int32())
+        let length = Int(try peek.integer(Int32.self))
         guard length >= 5 else { throw .truncated }
-        do { query = try Document(validating: try reader.bytes(length)) } catch let error as BSONError {
+        do { query = try Document(validating: try reader.slice(count: length)) } catch let error as BSONError {
             throw .document(error)
         } catch {
             throw .truncated
@@ -45,12 +46,12 @@ public enum OpReply {
         var bytes: [UInt8] = []
         bytes.reserveCapacity(MessageHeader.byteCount + 20 + document.byteCount)
         MessageHeader(requestID: requestID, responseTo: responseTo, opCode: .reply).append(to: &bytes)
-        bytes.appendInt32(8)  // AwaitCapable, as every server since 1.6 says
-        bytes.appendInt64(0)
-        bytes.appendInt32(0)
-        bytes.appendInt32(1)
+        bytes.append(littleEndian: Int32(8))  // AwaitCapable, as every server since 1.6 says
+        bytes.append(littleEndian: Int64(0))
+        bytes.append(littleEndian: Int32(0))
+        bytes.append(littleEndian: Int32(1))
         bytes.append(contentsOf: document.bytes)
-        bytes.replaceInt32(at: 0, with: Int32(bytes.count))
+        bytes.store(Int32(bytes.count), at: 0)
         return bytes
     }
 }

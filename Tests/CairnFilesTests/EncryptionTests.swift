@@ -1,3 +1,4 @@
+import CairnIdentifiers
 import CairnSimulator
 import CairnTestSupport
 import Testing

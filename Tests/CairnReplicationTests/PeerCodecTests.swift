@@ -166,7 +166,7 @@ struct PeerCodecTests {
     @Test("E17: a giant length is refused before its memory is taken")
     func E17_giantFrame() throws {
         var bytes = frame([(GroupID(1), .staleTerm)])
-        bytes.setInteger(UInt32.max, at: 32)
+        bytes.store(UInt32.max, at: 32)
         #expect(
             code { () throws(PeerCodecError) in
                 _ = try PeerCodec.frameByteCount(header: bytes[..<PeerCodec.headerBytes])
@@ -179,7 +179,7 @@ struct PeerCodecTests {
                 kind: .append(previous: LogPosition(term: Term(3), index: LogIndex(7)), commit: .zero, entries: entries)
             ),
             to: &message)
-        message.setInteger(UInt32.max, at: 1 + 8 + 16 + 8)
+        message.store(UInt32.max, at: 1 + 8 + 16 + 8)
         #expect(
             code { () throws(PeerCodecError) in
                 _ = try RaftMessageCodec.decode(message[...], from: sender, to: receiver)

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnIdentifiers
 import CairnTestSupport
 import Testing
 
@@ -40,7 +41,7 @@ import Testing
     func E01_aLengthThatCannotBeIsRefusedBeforeMemoryIsTaken(length: Int32) {
         var decoder = FrameDecoder()
         var bytes: [UInt8] = []
-        bytes.appendInt32(length)
+        bytes.append(littleEndian: length)
         bytes.withUnsafeBytes { decoder.feed($0) }
         #expect(throws: WireError.lengthOutOfBounds(Int(length))) { try decoder.next() }
         #expect(decoder.pendingByteCount == 4)
@@ -49,7 +50,7 @@ import Testing
     @Test func E01_anAnnouncedMessageCostsOnlyWhatHasCome() throws {
         var decoder = FrameDecoder()
         var bytes: [UInt8] = []
-        bytes.appendInt32(48_000_000)
+        bytes.append(littleEndian: Int32(48_000_000))
         bytes.append(contentsOf: [1, 2, 3])
         bytes.withUnsafeBytes { decoder.feed($0) }
         #expect(try decoder.next() == nil)
@@ -80,7 +81,7 @@ import Testing
         MessageHeader(
             length: Int32(MessageHeader.byteCount + 4 + sections.count), requestID: 1, responseTo: 0, opCode: .message
         ).append(to: &bytes)
-        bytes.appendInt32(Int32(bitPattern: flags))
+        bytes.append(littleEndian: flags)
         return bytes + sections
     }
 
@@ -88,7 +89,7 @@ import Testing
         var content = Array(name.utf8) + [0]
         for document in documents { content += document.bytes }
         var bytes: [UInt8] = [1]
-        bytes.appendInt32(Int32(content.count + 4))
+        bytes.append(littleEndian: Int32(content.count + 4))
         return bytes + content
     }
 
@@ -188,7 +189,7 @@ import Testing
     /// `packed` with another uncompressed size in its header.
     private func claiming(_ size: Int32, _ packed: [UInt8]) -> [UInt8] {
         var bytes = packed
-        bytes.replaceInt32(at: 20, with: size)
+        bytes.store(size, at: 20)
         return bytes
     }
 
@@ -221,12 +222,12 @@ import Testing
     private func query(_ namespace: String, _ document: Document) -> [UInt8] {
         var bytes: [UInt8] = []
         MessageHeader(requestID: 1, responseTo: 0, opCode: .query).append(to: &bytes)
-        bytes.appendInt32(0)
+        bytes.append(littleEndian: Int32(0))
         bytes += Array(namespace.utf8) + [0]
-        bytes.appendInt32(0)
-        bytes.appendInt32(-1)
+        bytes.append(littleEndian: Int32(0))
+        bytes.append(littleEndian: Int32(-1))
         bytes += document.bytes
-        bytes.replaceInt32(at: 0, with: Int32(bytes.count))
+        bytes.store(Int32(bytes.count), at: 0)
         return bytes
     }
 

@@ -46,11 +46,11 @@ package enum GroupCallMessage {
         let length = writer.bytes.count - answerOffset
         writer.append(emptyAnswer[answerOffset...])
         let (count, bodyAt) = (writer.bytes.count, MessageHeader.byteCount + 5)
-        writer.bytes.replaceInt32(at: 0, with: Int32(count))
-        writer.bytes.replaceInt32(at: 4, with: requestID)
-        writer.bytes.replaceInt32(at: 8, with: responseTo)
-        writer.bytes.replaceInt32(at: bodyAt, with: Int32(count - bodyAt))
-        writer.bytes.replaceInt32(at: answerOffset - 5, with: Int32(length))
+        writer.bytes.store(Int32(count), at: 0)
+        writer.bytes.store(requestID, at: 4)
+        writer.bytes.store(responseTo, at: 8)
+        writer.bytes.store(Int32(count - bodyAt), at: bodyAt)
+        writer.bytes.store(Int32(length), at: answerOffset - 5)
         return writer.bytes
     }
 
@@ -58,30 +58,30 @@ package enum GroupCallMessage {
         var bytes: [UInt8] = []
         bytes.reserveCapacity(request.encodedBytesMax + 128)
         MessageHeader(requestID: requestID, responseTo: 0, opCode: .message).append(to: &bytes)
-        bytes.appendInt32(0)
+        bytes.append(littleEndian: Int32(0))
         // A section of kind 0: the body.
         bytes.append(0)
         let bodyAt = bytes.count
-        bytes.appendInt32(0)
+        bytes.append(littleEndian: Int32(0))
         bytes.append(0x05)
         bytes.append(contentsOf: "cairnGroupCall\0".utf8)
         let lengthAt = bytes.count
-        bytes.appendInt32(0)
+        bytes.append(littleEndian: Int32(0))
         bytes.append(0)
         let requestAt = bytes.count
         request.append(to: &bytes)
-        bytes.replaceInt32(at: lengthAt, with: Int32(bytes.count - requestAt))
+        bytes.store(Int32(bytes.count - requestAt), at: lengthAt)
         bytes.append(0x12)
         bytes.append(contentsOf: "group\0".utf8)
-        bytes.appendInt32(Int32(bitPattern: group.rawValue))
-        bytes.appendInt32(0)
+        bytes.append(littleEndian: group.rawValue)
+        bytes.append(littleEndian: Int32(0))
         bytes.append(0x02)
         bytes.append(contentsOf: "$db\0".utf8)
-        bytes.appendInt32(6)
+        bytes.append(littleEndian: Int32(6))
         bytes.append(contentsOf: "admin\0".utf8)
         bytes.append(0)
-        bytes.replaceInt32(at: bodyAt, with: Int32(bytes.count - bodyAt))
-        bytes.replaceInt32(at: 0, with: Int32(bytes.count))
+        bytes.store(Int32(bytes.count - bodyAt), at: bodyAt)
+        bytes.store(Int32(bytes.count), at: 0)
         return bytes
     }
 }

@@ -1,3 +1,5 @@
+import CairnIdentifiers
+
 /// The one pipeline by which blocks of every file kind get to the disk and back: serialised bytes → compressed where it
 /// pays → sealed where the file has a cipher → checksummed for their place.
 ///

@@ -1,3 +1,4 @@
+import CairnIdentifiers
 import Synchronization
 
 /// The data keys of one data folder, in a file that only the master key opens.

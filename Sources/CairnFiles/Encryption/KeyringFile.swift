@@ -1,3 +1,5 @@
+import CairnIdentifiers
+
 /// What stands in a keyring's file. Layout: <doc:CairnFiles>.
 ///
 /// The checksum tells damage from a wrong master key: a file whose checksum holds and whose first key does not open was

@@ -1,3 +1,5 @@
+import CairnIdentifiers
+
 /// What a keyring's file says without its master key: how many data keys it holds, which, and which of them is active.
 ///
 /// Ids are random numbers that stand in every file besides; nothing in here is secret.

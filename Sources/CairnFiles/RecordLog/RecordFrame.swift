@@ -1,4 +1,5 @@
 import CCRC32C
+import CairnIdentifiers
 
 /// The 24 bytes before each record's body.
 ///

@@ -1,3 +1,5 @@
+import CairnIdentifiers
+
 /// The first 64 bytes of a record log: what it is, and which life of the file this is.
 ///
 /// The header is on the disk before the file gets its name, so a named record log whose header cannot be read is

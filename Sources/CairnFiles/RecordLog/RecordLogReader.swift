@@ -1,3 +1,5 @@
+import CairnIdentifiers
+
 /// One record that was read back whole.
 public struct LogRecord: Sendable, Hashable {
     /// Where the record begins in its file.

@@ -22,17 +22,17 @@ struct NodeSign: Hashable {
 
     func append(to frame: inout [UInt8]) {
         frame.append(Self.kind)
-        frame.appendInteger(host)
-        frame.appendInteger(resignations)
+        frame.append(littleEndian: host)
+        frame.append(littleEndian: resignations)
     }
 
     init(decoding bytes: ArraySlice<UInt8>) throws(PeerCodecError) {
-        var reader = ByteReader(bytes)
+        var reader = PeerReader(bytes)
         let kind: UInt8 = try reader.integer()
         guard kind == Self.kind else { throw PeerCodecError(.malformed, "a node's message of kind \(kind)") }
         host = try reader.integer()
         resignations = try reader.integer()
-        try reader.end()
+        try reader.expectEnd()
     }
 }
 

@@ -35,10 +35,10 @@ struct FrameBuilder {
         if count > 0, frame.count + byteCount > PeerCodec.bytesWanted { finish(transport) }
         if count == 0 { begin(byteCount: byteCount) }
         let start = frame.count
-        frame.appendInteger(UInt32(0))
-        frame.appendInteger(group.rawValue)
+        frame.append(littleEndian: UInt32(0))
+        frame.append(littleEndian: group.rawValue)
         write(&frame)
-        frame.setInteger(UInt32(frame.count - start - 4), at: start)
+        frame.store(UInt32(frame.count - start - 4), at: start)
         count += 1
     }
 
@@ -55,22 +55,22 @@ struct FrameBuilder {
         add(group: group, byteCount: byteCount - tail.count, to: transport) {
             RaftMessageCodec.append(message, withLastPayload: false, to: &$0)
         }
-        frame.setInteger(UInt32(frame.count + tail.count - PeerCodec.headerBytes - 4), at: PeerCodec.headerBytes)
+        frame.store(UInt32(frame.count + tail.count - PeerCodec.headerBytes - 4), at: PeerCodec.headerBytes)
         transport.send(seal(followedBy: tail), followedBy: tail, to: peer, over: channel)
     }
 
     private mutating func begin(byteCount: Int) {
         frame = []
         frame.reserveCapacity(max(lastBytes, PeerCodec.headerBytes + byteCount + 64))
-        frame.appendInteger(PeerCodec.magic)
-        frame.appendInteger(PeerCodec.protocolVersion)
-        frame.appendInteger(UInt16(0))
-        frame.appendInteger(cluster)
-        frame.appendInteger(node.rawValue)
-        frame.appendInteger(peer.rawValue)
-        frame.appendInteger(UInt32(0))
-        frame.appendInteger(UInt32(0))
-        frame.appendInteger(UInt32(0))
+        frame.append(littleEndian: PeerCodec.magic)
+        frame.append(littleEndian: PeerCodec.protocolVersion)
+        frame.append(littleEndian: UInt16(0))
+        frame.append(littleEndian: cluster)
+        frame.append(littleEndian: node.rawValue)
+        frame.append(littleEndian: peer.rawValue)
+        frame.append(littleEndian: UInt32(0))
+        frame.append(littleEndian: UInt32(0))
+        frame.append(littleEndian: UInt32(0))
     }
 
     /// Sends what was gathered, if anything.
@@ -83,10 +83,10 @@ struct FrameBuilder {
     private mutating func seal(followedBy tail: ArraySlice<UInt8>?) -> [UInt8] {
         let byteCount = frame.count + (tail?.count ?? 0)
         precondition(byteCount <= PeerCodec.bytesMax, "a frame of \(byteCount) bytes")
-        frame.setInteger(UInt32(byteCount - PeerCodec.headerBytes), at: 32)
-        frame.setInteger(count, at: 36)
+        frame.store(UInt32(byteCount - PeerCodec.headerBytes), at: 32)
+        frame.store(count, at: 36)
         let checksum = PeerCodec.checksum(header: frame[..<40], body: frame[PeerCodec.headerBytes...])
-        frame.setInteger(tail.map { CRC32C.checksum($0, extending: checksum) } ?? checksum, at: 40)
+        frame.store(tail.map { CRC32C.checksum($0, extending: checksum) } ?? checksum, at: 40)
         lastBytes = min(frame.count + frame.count / 4, 1 << 20)
         let sent = frame
         frame = []

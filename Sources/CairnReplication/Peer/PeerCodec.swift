@@ -40,7 +40,7 @@ public enum PeerCodec {
     ///
     /// - Throws: ``PeerCodecError`` when no frame of this protocol version begins so; close the connection then.
     public static func frameByteCount(header: ArraySlice<UInt8>) throws(PeerCodecError) -> Int {
-        var reader = ByteReader(header)
+        var reader = PeerReader(header)
         guard try reader.integer(UInt32.self) == magic else {
             throw PeerCodecError(.notAFrame, "no frame begins so")
         }
@@ -50,7 +50,7 @@ public enum PeerCodec {
                 .unsupportedVersion,
                 "the peer speaks version \(version) of the peer protocol, this node version \(protocolVersion)")
         }
-        _ = try reader.slice(26)
+        _ = try reader.slice(count: 26)
         let body = Int(try reader.integer(UInt32.self))
         guard body <= bytesMax - headerBytes else {
             throw PeerCodecError(.tooLarge, "a frame of \(body) bytes, the limit is \(bytesMax)")
@@ -71,8 +71,8 @@ public enum PeerCodec {
         guard frame.count == byteCount else {
             throw PeerCodecError(.truncated, "\(byteCount) bytes claimed, \(frame.count) are there")
         }
-        var reader = ByteReader(frame)
-        _ = try reader.slice(8)
+        var reader = PeerReader(frame)
+        _ = try reader.slice(count: 8)
         let frameCluster = try reader.integer(UInt64.self)
         guard frameCluster == cluster else {
             throw PeerCodecError(
@@ -90,7 +90,7 @@ public enum PeerCodec {
         _ = try reader.integer(UInt32.self)
         let count = try reader.integer(UInt32.self)
         let claimed = try reader.integer(UInt32.self)
-        let body = reader.rest()
+        let body = reader.rest
         guard claimed == checksum(header: frame.prefix(40), body: body) else {
             throw PeerCodecError(.checksum, "a frame of node \(from) was damaged on the way")
         }
@@ -123,9 +123,9 @@ public struct PeerFrame: Sendable {
     public func messages() throws(PeerCodecError) -> [PeerMessage] {
         var messages: [PeerMessage] = []
         messages.reserveCapacity(count)
-        var reader = ByteReader(body)
+        var reader = PeerReader(body)
         for _ in 0..<count { messages.append(try PeerMessage(from: &reader, sender: sender)) }
-        try reader.end()
+        try reader.expectEnd()
         return messages
     }
 }
@@ -138,13 +138,13 @@ public struct PeerMessage: Sendable {
     public let bytes: ArraySlice<UInt8>
 
     @inline(__always)
-    init(from reader: inout ByteReader, sender: NodeID) throws(PeerCodecError) {
+    init(from reader: inout PeerReader, sender: NodeID) throws(PeerCodecError) {
         let length = Int(try reader.integer(UInt32.self))
         guard length >= PeerCodec.messageHeaderBytes - 4 else {
             throw PeerCodecError(.malformed, "a message of \(length) bytes")
         }
         self.sender = sender
         self.group = GroupID(rawValue: try reader.integer())
-        self.bytes = try reader.slice(length - 4)
+        self.bytes = try reader.slice(count: length - 4)
     }
 }

@@ -29,59 +29,59 @@ enum RaftMessageCodec {
         @inline(__always)
         func head(_ kind: Kind) {
             frame.append(kind.rawValue)
-            frame.appendInteger(message.term.rawValue)
+            frame.append(littleEndian: message.term.rawValue)
         }
         @inline(__always)
         func append(_ position: LogPosition) {
-            frame.appendInteger(position.term.rawValue)
-            frame.appendInteger(position.index.rawValue)
+            frame.append(littleEndian: position.term.rawValue)
+            frame.append(littleEndian: position.index.rawValue)
         }
         switch message.kind {
         case .append(let previous, let commit, let entries):
             head(.append)
             append(previous)
-            frame.appendInteger(commit.rawValue)
-            frame.appendInteger(UInt32(entries.count))
+            frame.append(littleEndian: commit.rawValue)
+            frame.append(littleEndian: UInt32(entries.count))
             for entry in entries {
-                frame.appendInteger(entry.term.rawValue)
+                frame.append(littleEndian: entry.term.rawValue)
                 frame.append(entry.kind.rawValue)
-                frame.appendInteger(UInt32(entry.payload.count))
+                frame.append(littleEndian: UInt32(entry.payload.count))
                 if withLastPayload || entry.index != entries.last?.index { frame.append(contentsOf: entry.payload) }
             }
         case .appendResponse(let match):
             head(.appendResponse)
-            frame.appendInteger(match.rawValue)
+            frame.append(littleEndian: match.rawValue)
         case .appendRejection(let rejected, let hint):
             head(.appendRejection)
-            frame.appendInteger(rejected.rawValue)
+            frame.append(littleEndian: rejected.rawValue)
             append(hint)
         case .heartbeat(let heartbeat):
             head(.heartbeat)
-            frame.appendInteger(heartbeat.round)
-            frame.appendInteger(heartbeat.sentAt)
+            frame.append(littleEndian: heartbeat.round)
+            frame.append(littleEndian: heartbeat.sentAt)
             append(heartbeat.commit)
-            frame.appendInteger(heartbeat.acknowledged.rawValue)
-            frame.appendInteger(heartbeat.revokedToken)
+            frame.append(littleEndian: heartbeat.acknowledged.rawValue)
+            frame.append(littleEndian: heartbeat.revokedToken)
             frame.append(heartbeat.isLast ? 1 : 0)
         case .heartbeatResponse(let response):
             head(.heartbeatResponse)
-            frame.appendInteger(response.round)
-            frame.appendInteger(response.sentAt)
-            frame.appendInteger(response.clock)
-            frame.appendInteger(response.transferToken)
+            frame.append(littleEndian: response.round)
+            frame.append(littleEndian: response.sentAt)
+            frame.append(littleEndian: response.clock)
+            frame.append(littleEndian: response.transferToken)
             frame.append(response.isShortOfSpace ? 1 : 0)
             frame.append(response.isQuiet ? 1 : 0)
-            if response.promise != 0 { frame.appendInteger(response.promise) }
+            if response.promise != 0 { frame.append(littleEndian: response.promise) }
         case .commit(let position):
             head(.commit)
             append(position)
         case .preVoteRequest(let proposedTerm, let last):
             head(.preVoteRequest)
-            frame.appendInteger(proposedTerm.rawValue)
+            frame.append(littleEndian: proposedTerm.rawValue)
             append(last)
         case .preVoteResponse(let proposedTerm, let granted):
             head(.preVoteResponse)
-            frame.appendInteger(proposedTerm.rawValue)
+            frame.append(littleEndian: proposedTerm.rawValue)
             frame.append(granted ? 1 : 0)
         case .voteRequest(let last, let isTransfer):
             head(.voteRequest)
@@ -92,20 +92,20 @@ enum RaftMessageCodec {
             frame.append(granted ? 1 : 0)
         case .timeoutNow(let token):
             head(.timeoutNow)
-            frame.appendInteger(token)
+            frame.append(littleEndian: token)
         case .staleTerm:
             head(.staleTerm)
         case .snapshotRequest:
             head(.snapshotRequest)
         case .logLost(let request):
             head(.logLost)
-            frame.appendInteger(request)
+            frame.append(littleEndian: request)
         case .released(let request):
             head(.released)
-            frame.appendInteger(request)
+            frame.append(littleEndian: request)
         case .removed(let configurationIndex):
             head(.removed)
-            frame.appendInteger(configurationIndex.rawValue)
+            frame.append(littleEndian: configurationIndex.rawValue)
         case .snapshot:
             preconditionFailure("a snapshot offer is made by the host that has the files")
         }
@@ -114,7 +114,7 @@ enum RaftMessageCodec {
     static func decode(
         _ bytes: ArraySlice<UInt8>, from sender: NodeID, to receiver: NodeID
     ) throws(PeerCodecError) -> Message {
-        var reader = ByteReader(bytes)
+        var reader = PeerReader(bytes)
         let rawKind: UInt8 = try reader.integer()
         guard let kind = Kind(rawValue: rawKind) else {
             throw PeerCodecError(.malformed, "a message of kind \(rawKind), which this version does not know")
@@ -166,14 +166,14 @@ enum RaftMessageCodec {
         case .removed:
             decoded = .removed(configurationIndex: LogIndex(rawValue: try reader.integer()))
         }
-        try reader.end()
+        try reader.expectEnd()
         return Message(from: sender, to: receiver, term: term, kind: decoded)
     }
 
     private static func entries(
-        _ reader: inout ByteReader, after previous: LogPosition, in term: Term
+        _ reader: inout PeerReader, after previous: LogPosition, in term: Term
     ) throws(PeerCodecError) -> [Entry] {
-        let count = try reader.count(bytesEach: entryHeaderBytes)
+        let count = try reader.count(ofAtLeast: entryHeaderBytes)
         guard previous.index.rawValue < 1 << 62 else {
             throw PeerCodecError(.malformed, "log index \(previous.index)")
         }
@@ -193,22 +193,22 @@ enum RaftMessageCodec {
                 throw PeerCodecError(.malformed, "an entry of kind \(rawKind), which this version does not know")
             }
             let length = Int(try reader.integer(UInt32.self))
-            entries.append(Entry(term: entryTerm, index: index, kind: kind, payload: try reader.slice(length)))
+            entries.append(Entry(term: entryTerm, index: index, kind: kind, payload: try reader.slice(count: length)))
         }
         return entries
     }
 
-    private static func term(_ reader: inout ByteReader) throws(PeerCodecError) -> Term {
+    private static func term(_ reader: inout PeerReader) throws(PeerCodecError) -> Term {
         let raw: UInt64 = try reader.integer()
         guard raw < termLimit else { throw PeerCodecError(.malformed, "term \(raw)") }
         return Term(rawValue: raw)
     }
 
-    private static func position(_ reader: inout ByteReader) throws(PeerCodecError) -> LogPosition {
+    private static func position(_ reader: inout PeerReader) throws(PeerCodecError) -> LogPosition {
         LogPosition(term: try term(&reader), index: LogIndex(rawValue: try reader.integer()))
     }
 
-    private static func flag(_ reader: inout ByteReader) throws(PeerCodecError) -> Bool {
+    private static func flag(_ reader: inout PeerReader) throws(PeerCodecError) -> Bool {
         let raw: UInt8 = try reader.integer()
         guard raw <= 1 else { throw PeerCodecError(.malformed, "flag \(raw)") }
         return raw == 1

@@ -83,39 +83,39 @@ enum SnapshotMessage: Hashable, Sendable {
     func append(to frame: inout [UInt8]) {
         func head(_ kind: Kind) {
             frame.append(kind.rawValue)
-            frame.appendInteger(transfer.term.rawValue)
-            frame.appendInteger(transfer.number)
+            frame.append(littleEndian: transfer.term.rawValue)
+            frame.append(littleEndian: transfer.number)
         }
         switch self {
         case .begin(_, let metadata, let files, let keys):
             head(.begin)
-            frame.appendInteger(metadata.position.index.rawValue)
-            frame.appendInteger(metadata.position.term.rawValue)
+            frame.append(littleEndian: metadata.position.index.rawValue)
+            frame.append(littleEndian: metadata.position.term.rawValue)
             let configuration = metadata.configuration.encoded()
-            frame.appendInteger(UInt32(configuration.count))
+            frame.append(littleEndian: UInt32(configuration.count))
             frame.append(contentsOf: configuration)
-            frame.appendInteger(UInt32(files.count))
+            frame.append(littleEndian: UInt32(files.count))
             for file in files {
-                frame.appendInteger(UInt16(file.name.utf8.count))
+                frame.append(littleEndian: UInt16(file.name.utf8.count))
                 frame.append(contentsOf: file.name.utf8)
-                frame.appendInteger(file.byteCount)
+                frame.append(littleEndian: file.byteCount)
             }
-            frame.appendInteger(UInt32(keys.count))
+            frame.append(littleEndian: UInt32(keys.count))
             for key in keys {
-                frame.appendInteger(key.id)
+                frame.append(littleEndian: key.id)
                 frame.append(contentsOf: key.bytes)
             }
         case .chunk(_, let file, let offset, let position, let checksum, let bytes):
             head(.chunk)
-            frame.appendInteger(file)
-            frame.appendInteger(offset)
-            frame.appendInteger(position)
-            frame.appendInteger(checksum)
-            frame.appendInteger(UInt32(bytes.count))
+            frame.append(littleEndian: file)
+            frame.append(littleEndian: offset)
+            frame.append(littleEndian: position)
+            frame.append(littleEndian: checksum)
+            frame.append(littleEndian: UInt32(bytes.count))
             frame.append(contentsOf: bytes)
         case .progress(_, let position):
             head(.progress)
-            frame.appendInteger(position)
+            frame.append(littleEndian: position)
         case .finished(_, let outcome):
             head(.finished)
             frame.append(outcome.rawValue)
@@ -125,7 +125,7 @@ enum SnapshotMessage: Hashable, Sendable {
     }
 
     init(decoding bytes: ArraySlice<UInt8>) throws(PeerCodecError) {
-        var reader = ByteReader(bytes)
+        var reader = PeerReader(bytes)
         let rawKind = try reader.integer(UInt8.self)
         guard let kind = Kind(rawValue: rawKind) else {
             throw PeerCodecError(.malformed, "a message of kind \(rawKind), which this version does not know")
@@ -136,26 +136,26 @@ enum SnapshotMessage: Hashable, Sendable {
             let index = LogIndex(rawValue: try reader.integer())
             let term = Term(rawValue: try reader.integer())
             let configurationBytes = Int(try reader.integer(UInt32.self))
-            guard let configuration = Configuration(decoding: try reader.slice(configurationBytes)) else {
+            guard let configuration = Configuration(decoding: try reader.slice(count: configurationBytes)) else {
                 throw PeerCodecError(.malformed, "a snapshot without a configuration")
             }
-            let fileCount = try reader.count(bytesEach: 11)
+            let fileCount = try reader.count(ofAtLeast: 11)
             var files: [SnapshotFile] = []
             files.reserveCapacity(fileCount)
             var names: Set<String> = []
             for _ in 0..<fileCount {
                 let nameBytes = Int(try reader.integer(UInt16.self))
-                guard let name = String(validating: try reader.slice(nameBytes), as: UTF8.self),
+                guard let name = String(validating: try reader.slice(count: nameBytes), as: UTF8.self),
                     SnapshotFile.isSafe(name), names.insert(name).inserted
                 else { throw PeerCodecError(.malformed, "a snapshot file's name is refused") }
                 files.append(SnapshotFile(name: name, byteCount: try reader.integer()))
             }
-            let keyCount = try reader.count(bytesEach: 8 + Keyring.DataKey.byteCount)
+            let keyCount = try reader.count(ofAtLeast: 8 + Keyring.DataKey.byteCount)
             var keys: [Keyring.DataKey] = []
             for _ in 0..<keyCount {
                 keys.append(
                     Keyring.DataKey(
-                        id: try reader.integer(), bytes: Array(try reader.slice(Keyring.DataKey.byteCount))))
+                        id: try reader.integer(), bytes: Array(try reader.slice(count: Keyring.DataKey.byteCount))))
             }
             self = .begin(
                 transfer,
@@ -169,7 +169,8 @@ enum SnapshotMessage: Hashable, Sendable {
             let checksum: UInt32 = try reader.integer()
             let count = Int(try reader.integer(UInt32.self))
             self = .chunk(
-                transfer, file: file, offset: offset, position: position, checksum: checksum, try reader.slice(count))
+                transfer, file: file, offset: offset, position: position, checksum: checksum,
+                try reader.slice(count: count))
         case .progress:
             self = .progress(transfer, position: try reader.integer())
         case .finished:
@@ -181,6 +182,6 @@ enum SnapshotMessage: Hashable, Sendable {
         case .cancel:
             self = .cancel(transfer)
         }
-        try reader.end()
+        try reader.expectEnd()
     }
 }

@@ -213,8 +213,10 @@ struct WALRecord {
 
     init(_ record: LogRecord, path: String) throws(StorageError) {
         let decoded = record.body.withBorrowedBytes { view -> (UInt64, UInt64, UInt64)? in
-            var reader = ByteReader(view)
-            guard let durable = reader.uint64(), let version = reader.uint64(), let mark = reader.uint64() else {
+            var reader = BorrowedReader(view)
+            guard let durable = try? reader.integer(UInt64.self), let version = try? reader.integer(UInt64.self),
+                let mark = try? reader.integer(UInt64.self)
+            else {
                 return nil
             }
             return (durable, version, mark)

@@ -59,24 +59,30 @@ struct ManifestEdit: Hashable {
 
     private mutating func decode(_ view: BorrowedBytes, _ path: String, _ offset: UInt64) throws(StorageError) {
         let malformed = StorageError(.corruption, "a manifest edit that does not parse", file: path, offset: offset)
-        var reader = ByteReader(view)
-        guard let format = reader.byte() else { throw malformed }
+        var reader = BorrowedReader(view)
+        guard let format = try? reader.integer(UInt8.self) else { throw malformed }
         guard format == Self.formatVersion else {
             throw StorageError(.unsupportedFormat, "manifest format \(format)", file: path, offset: offset)
         }
-        while let tag = reader.byte() {
-            guard let count = reader.length(), let payload = reader.take(count) else { throw malformed }
+        while let tag = try? reader.integer(UInt8.self) {
+            guard let count = try? reader.length(), let payload = try? reader.slice(count: count) else {
+                throw malformed
+            }
             guard let field = Field(rawValue: tag) else {
                 throw StorageError(.unsupportedFormat, "manifest field \(tag)", file: path, offset: offset)
             }
-            var content = ByteReader(payload)
+            var content = BorrowedReader(payload)
             func number(through end: UInt64 = .max) throws(StorageError) -> UInt64 {
-                guard let value = content.uint64(), content.remaining == 0, value <= end else { throw malformed }
+                guard let value = try? content.integer(UInt64.self), content.remaining == 0, value <= end else {
+                    throw malformed
+                }
                 return value
             }
             switch field {
             case .added:
-                guard let level = content.byte(), Int(level) < TableSet.levelCount else { throw malformed }
+                guard let level = try? content.integer(UInt8.self), Int(level) < TableSet.levelCount else {
+                    throw malformed
+                }
                 added.append(
                     Added(
                         level: Int(level),

@@ -44,10 +44,11 @@ struct BlockView {
     @inline(__always)
     func entry(at offset: Int) -> Entry? {
         guard offset >= 0, offset < entriesEnd else { return nil }
-        var reader = ByteReader(bytes.prefix(entriesEnd), from: offset)
-        guard let shared = reader.varint(), let suffixCount = reader.varint(), let valueCount = reader.varint(),
+        var reader = BorrowedReader(bytes.prefix(entriesEnd), from: offset)
+        guard let shared = try? reader.varint(), let suffixCount = try? reader.varint(),
+            let valueCount = try? reader.varint(),
             shared <= UInt64(Int32.max), suffixCount <= UInt64(reader.remaining),
-            let suffix = reader.take(Int(suffixCount)), reader.remaining >= 9
+            let suffix = try? reader.slice(count: Int(suffixCount)), reader.remaining >= 9
         else { return nil }
         let place = reader.offset
         // Safety: nine bytes are there.

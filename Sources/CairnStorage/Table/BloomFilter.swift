@@ -15,8 +15,10 @@ struct BloomFilter: Sendable {
     /// - Throws: ``StorageError`` if the bytes are no filter; a filter in doubt must never answer.
     init(decoding bytes: ArraySlice<UInt8>, path: String, offset: UInt64) throws(StorageError) {
         let header = bytes.withBorrowedBytes { view -> (UInt32, UInt32)? in
-            var reader = ByteReader(view)
-            guard let lines = reader.uint32(), let probes = reader.uint32() else { return nil }
+            var reader = BorrowedReader(view)
+            guard let lines = try? reader.integer(UInt32.self), let probes = try? reader.integer(UInt32.self) else {
+                return nil
+            }
             return (lines, probes)
         }
         guard let (lineCount, probes) = header, lineCount > 0, (1...6).contains(probes),

@@ -50,16 +50,22 @@ struct TableFooter: Hashable {
         }
         typealias Parsed = (UInt64, FileCipher.Label, [BlockHandle], UInt32, UInt32)
         let parsed = bytes.withBorrowedBytes { view -> Parsed? in
-            var reader = ByteReader(view)
-            guard let fileID = reader.uint64(), let keyID = reader.uint64(), let salt = reader.uint64() else {
+            var reader = BorrowedReader(view)
+            guard let fileID = try? reader.integer(UInt64.self), let keyID = try? reader.integer(UInt64.self),
+                let salt = try? reader.integer(UInt64.self)
+            else {
                 return nil
             }
             var handles: [BlockHandle] = []
             for _ in 0..<4 {
-                guard let offset = reader.uint64(), let count = reader.uint32() else { return nil }
+                guard let offset = try? reader.integer(UInt64.self), let count = try? reader.integer(UInt32.self) else {
+                    return nil
+                }
                 handles.append(BlockHandle(offset: offset, byteCount: count))
             }
-            guard reader.uint32() != nil, let version = reader.uint32(), let checksum = reader.uint32() else {
+            guard (try? reader.integer(UInt32.self)) != nil, let version = try? reader.integer(UInt32.self),
+                let checksum = try? reader.integer(UInt32.self)
+            else {
                 return nil
             }
             return (fileID, FileCipher.Label(keyID: keyID, salt: salt), handles, version, checksum)
@@ -185,8 +191,8 @@ struct TableDescription: Hashable, Sendable {
     init() {}
 
     init(decoding bytes: BorrowedBytes, path: String, offset: UInt64) throws(StorageError) {
-        var reader = ByteReader(bytes)
-        guard let version = reader.byte() else {
+        var reader = BorrowedReader(bytes)
+        guard let version = try? reader.integer(UInt8.self) else {
             throw StorageError(.corruption, "an empty table description", file: path, offset: offset)
         }
         guard Self.formatVersions.contains(version) else {
@@ -194,8 +200,9 @@ struct TableDescription: Hashable, Sendable {
         }
         var numbers: [UInt64] = []
         let count = version == 1 ? 12 : 13
-        while numbers.count < count, let number = reader.uint64() { numbers.append(number) }
-        guard numbers.count == count, let smallest = reader.lengthAndBytes(), let largest = reader.lengthAndBytes(),
+        while numbers.count < count, let number = try? reader.integer(UInt64.self) { numbers.append(number) }
+        guard numbers.count == count, let smallest = try? reader.lengthAndBytes(),
+            let largest = try? reader.lengthAndBytes(),
             reader.remaining == 0
         else { throw StorageError(.corruption, "a table description that does not parse", file: path, offset: offset) }
         number = numbers[0]
@@ -238,15 +245,16 @@ extension RangeTombstones {
 
     init(decoding bytes: ArraySlice<UInt8>, path: String, offset: UInt64) throws(StorageError) {
         let tombstones = bytes.withBorrowedBytes { view -> [RangeTombstone]? in
-            var reader = ByteReader(view)
-            guard let count = reader.length() else { return nil }
+            var reader = BorrowedReader(view)
+            guard let count = try? reader.length() else { return nil }
             var result: [RangeTombstone] = []
             for _ in 0..<count {
-                guard let from = reader.lengthAndBytes(), let to = reader.lengthAndBytes(), isOrderedBefore(from, to),
-                    let versions = reader.length()
+                guard let from = try? reader.lengthAndBytes(), let to = try? reader.lengthAndBytes(),
+                    isOrderedBefore(from, to),
+                    let versions = try? reader.length()
                 else { return nil }
                 for _ in 0..<versions {
-                    guard let version = reader.uint64() else { return nil }
+                    guard let version = try? reader.integer(UInt64.self) else { return nil }
                     result.append(RangeTombstone(from: from, to: to, version: version))
                 }
             }

@@ -177,8 +177,10 @@ final class TableReader: Sendable {
     }
 
     static func handle(_ bytes: BorrowedBytes) -> BlockHandle? {
-        var reader = ByteReader(bytes)
-        guard let offset = reader.varint(), let count = reader.varint(), count <= UInt64(UInt32.max) else { return nil }
+        var reader = BorrowedReader(bytes)
+        guard let offset = try? reader.varint(), let count = try? reader.varint(), count <= UInt64(UInt32.max) else {
+            return nil
+        }
         return BlockHandle(offset: offset, byteCount: UInt32(count))
     }
 

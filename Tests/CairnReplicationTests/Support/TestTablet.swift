@@ -142,8 +142,8 @@ final class TestTablet: SimulatedTablet {
 
     static func payload(key: UInt64, value: UInt64, padding: Int = 0) -> [UInt8] {
         var bytes: [UInt8] = []
-        bytes.appendInteger(key)
-        bytes.appendInteger(value)
+        bytes.append(littleEndian: key)
+        bytes.append(littleEndian: value)
         bytes.append(contentsOf: repeatElement(7, count: padding))
         return bytes
     }
@@ -160,14 +160,14 @@ final class TestTablet: SimulatedTablet {
 
     private func image() -> [UInt8] {
         var bytes: [UInt8] = []
-        bytes.appendInteger(appliedIndex.rawValue)
-        bytes.appendInteger(appliedTerm.rawValue)
-        bytes.appendInteger(digest)
-        bytes.appendInteger(UInt64(appliedConfiguration?.count ?? 0))
+        bytes.append(littleEndian: appliedIndex.rawValue)
+        bytes.append(littleEndian: appliedTerm.rawValue)
+        bytes.append(littleEndian: digest)
+        bytes.append(littleEndian: UInt64(appliedConfiguration?.count ?? 0))
         bytes.append(contentsOf: appliedConfiguration ?? [])
         for key in state.keys.sorted() {
-            bytes.appendInteger(key)
-            bytes.appendInteger(state[key]!)
+            bytes.append(littleEndian: key)
+            bytes.append(littleEndian: state[key]!)
         }
         return bytes
     }

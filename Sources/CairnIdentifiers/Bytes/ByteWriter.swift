@@ -1,4 +1,4 @@
-/// Appends the fields of a message between nodes; integers are little-endian, as in BSON.
+/// Appends the fields that a ``BasicByteReader`` reads; integers are little-endian, as in BSON.
 @usableFromInline
 package struct ByteWriter {
     @usableFromInline package var bytes: [UInt8] = []
@@ -11,11 +11,7 @@ package struct ByteWriter {
 
     @inlinable @inline(__always)
     package mutating func append(_ value: some FixedWidthInteger) {
-        var rest = value
-        for _ in 0..<(value.bitWidth / 8) {
-            bytes.append(UInt8(truncatingIfNeeded: rest))
-            rest >>= 8
-        }
+        bytes.append(littleEndian: value)
     }
 
     package mutating func append(_ slice: ArraySlice<UInt8>) {
