@@ -159,7 +159,7 @@ actor RoutingCore: LoopActor {
     nonisolated let relay: Relay?
     /// The same for transactions, which are always a node's to carry through.
     nonisolated let routers: Relay
-    nonisolated let sessions = TransactionSessions()
+    nonisolated let sessions = SessionPool()
     private var isWatching = false
 
     private let clock: ClientClock
@@ -181,7 +181,7 @@ actor RoutingCore: LoopActor {
 
     init(eventLoop: any EventLoop, credentials: Credentials?, mayRoute: Bool) {
         self.credentials = credentials
-        routers = Relay(credentials: credentials, eventLoop: eventLoop)
+        routers = Relay(credentials: credentials, sessions: sessions, eventLoop: eventLoop)
         relay = mayRoute ? nil : routers
         self.eventLoop = eventLoop
         clock = ClientClock(eventLoop: eventLoop)

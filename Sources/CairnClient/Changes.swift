@@ -170,7 +170,7 @@ public struct Changes<Element: Sendable>: AsyncSequence, Sendable {
 
         /// Gets the next batch, from a new cursor if the last one is lost.
         fileprivate func fetch(isolation actor: isolated (any Actor)?) async throws(ClientError) {
-            var deadline: ContinuousClock.Instant?
+            var resuming: RetryState?
             while true {
                 let command: Document =
                     cursor.map { ["getMore": .int64($0), "collection": changes.cursorName] }
@@ -179,10 +179,12 @@ public struct Changes<Element: Sendable>: AsyncSequence, Sendable {
                     return try take(try await changes.client.run(command, in: changes.database ?? "admin"))
                 } catch {
                     cursor = nil
-                    let end = deadline ?? .now + changes.options.patience
-                    guard error.allowsResuming, ContinuousClock.now < end, !Task.isCancelled else { throw error }
-                    if deadline != nil { try? await Task.sleep(for: .milliseconds(100)) }
-                    deadline = end
+                    // The patience runs from the first failure.
+                    var retry =
+                        resuming
+                        ?? RetryState(timeout: changes.options.patience, backoff: .constant(.milliseconds(100)))
+                    guard error.allowsResuming, await retry.backOff() else { throw error }
+                    resuming = retry
                 }
             }
         }

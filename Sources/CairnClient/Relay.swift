@@ -16,17 +16,18 @@ actor Relay {
     nonisolated var unownedExecutor: UnownedSerialExecutor { unsafe eventLoop.executor.asUnownedSerialExecutor() }
 
     private let credentials: Credentials?
+    private let sessions: SessionPool
     private var place = Int.random(in: 0..<1_000)
     /// A connection answers one command at a time.
     private var idle: [String: [WireConnection]] = [:]
     private var busy: [ObjectIdentifier: (connection: WireConnection, node: String, since: NIODeadline)] = [:]
     private var callCount = 0
     private var cursors: [Int64: String] = [:]
-    private var sessions: [(id: [UInt8], number: Int64)] = []
     private var isClosed = false
 
-    init(credentials: Credentials?, eventLoop: any EventLoop) {
+    init(credentials: Credentials?, sessions: SessionPool, eventLoop: any EventLoop) {
         self.credentials = credentials
+        self.sessions = sessions
         self.eventLoop = eventLoop
     }
 
@@ -39,31 +40,29 @@ actor Relay {
     func run(_ command: ClientCommand, nodes: [String], timeout: Duration?, at chosen: String? = nil)
         async throws(ClientError) -> Document
     {
-        let deadline = NIODeadline.now() + TimeAmount(timeout ?? .seconds(15))
+        var retry = RetryState(timeout: timeout ?? .seconds(15), backoff: .failover)
         var body = command.body.removing("$db").appending("$db", .text(command.database))
         let cursor = command.name == "killCursors" ? body["cursors"]?.asArray?[0] : body["getMore"]
         let pinned = cursor?.asInt64Exactly.flatMap { cursors.removeValue(forKey: $0) } ?? chosen
         if let timeout, cursor == nil, body["maxTimeMS"] == nil {
             body.append("maxTimeMS", .int64(max(TimeAmount(timeout).nanoseconds / 1_000_000, 1)))
         }
-        var session =
-            command.canBeNumbered ? sessions.popLast() ?? ((0..<16).map { _ in .random(in: 0...255) }, 0) : nil
-        session?.number += 1
-        defer { if let session { sessions.append(session) } }
+        let session = command.canBeNumbered ? sessions.take() : nil
+        defer { if let session { sessions.giveBack(session) } }
         if let session {
-            body.append("lsid", ["id": .binary(Binary(session.id, subtype: .uuid))])
+            body.append("lsid", ["id": .binary(session.id)])
             body.append("txnNumber", .int64(session.number))
         }
         let isRepeatable = session != nil || cursor == nil && command.onlyReads
         var failure = ClientError(.unreachable, "all \(Self.connectionsMax) connections are busy")
-        while NIODeadline.now() < deadline, !nodes.isEmpty {
+        while retry.timeLeft > .zero, !nodes.isEmpty {
             guard !isClosed, !Task.isCancelled else { throw ClientError(.closed, "the operation was cancelled") }
             if callCount < Self.connectionsMax {
                 let node = pinned ?? nodes[place % nodes.count]
                 var wasSent = false
                 do throws(ClientError) {
                     // The node's own answer to a time limit says more, so it gets a second for that.
-                    let limit = timeout.map { _ in deadline - .now() + .seconds(1) }
+                    let limit = timeout.map { _ in TimeAmount(retry.timeLeft + .seconds(1)) }
                     return try await send(body, command.sequences, to: node, timeout: limit, wasSent: &wasSent)
                 } catch  where error.code == .unreachable && !Task.isCancelled {
                     if node == nodes[place % nodes.count] { place += 1 }
@@ -71,7 +70,7 @@ actor Relay {
                     failure = error
                 }
             }
-            try? await Task.sleep(for: .milliseconds(20))
+            guard await retry.backOff() else { break }
         }
         throw failure
     }

@@ -39,12 +39,10 @@ extension CairnClient {
         isolation: Transaction.Isolation = .snapshot, timeout: Duration = .seconds(120),
         _ body: (_ session: Transaction) async throws -> Result
     ) async throws -> Result {
-        let deadline = ContinuousClock.now + timeout
-        var factor = 1.0
+        var retry = RetryState(timeout: timeout, backoff: .exponential(upTo: .milliseconds(500)))
         while true {
-            let began = ContinuousClock.now
-            let attempt = core.sessions.begin(isolation)
-            defer { attempt.sessions.giveBack(attempt) }
+            let attempt = TransactionAttempt(isolation, core.sessions)
+            defer { core.sessions.giveBack(attempt.session) }
             do {
                 let result: Result
                 do {
@@ -58,13 +56,11 @@ extension CairnClient {
                     }
                     throw error
                 }
-                try await attempt.commit(by: self, until: deadline)
+                try await attempt.commit(by: self, timeout: retry.timeLeft)
                 return result
-            } catch let error as ClientError where error.isTransient && ContinuousClock.now < deadline {
-                // By the length of the try: the more there are at once, the longer each takes and the more conflict.
-                let pause = max(ContinuousClock.now - began, .milliseconds(1)) * factor
-                try await Task.sleep(for: min(pause, .milliseconds(500)) * Double.random(in: 0.5...1.5))
-                factor = min(factor * 2, 512)
+            } catch let error as ClientError where error.isTransient {
+                guard await retry.backOff() else { throw error }
+                try Task.checkCancellation()
             }
         }
     }
@@ -85,45 +81,28 @@ extension ClientError {
     }
 }
 
-/// A client's sessions for transactions, and the newest time that nodes have named: each transaction sees those before.
-final class TransactionSessions: Sendable {
-    private let idle = Mutex<[(id: Binary, number: Int64)]>([])
-    let time = Mutex(Timestamp(rawValue: 0))
-
-    func begin(_ isolation: Transaction.Isolation) -> TransactionAttempt {
-        let last = idle.withLock { $0.popLast() }
-        let id = last?.id ?? Binary((0..<16).map { _ in UInt8.random(in: 0...255) }, subtype: .uuid)
-        return TransactionAttempt(id, number: (last?.number ?? 0) + 1, isolation, self)
-    }
-
-    func giveBack(_ attempt: TransactionAttempt) { idle.withLock { $0.append((attempt.session, attempt.number)) } }
-}
-
 /// Speaks for one transaction as a driver does. All its commands go to one node's router.
 final class TransactionAttempt: Sendable {
-    let session: Binary
-    let number: Int64
-    let sessions: TransactionSessions
+    let session: SessionPool.Session
+    private let sessions: SessionPool
     private let isolation: Transaction.Isolation
     /// The node is chosen with the first command. The token lets another find out what has become of it.
     private let state = Mutex<(node: String?, token: Value?)>((nil, nil))
 
-    init(
-        _ session: Binary, number: Int64, _ isolation: Transaction.Isolation, _ sessions: TransactionSessions
-    ) {
-        (self.session, self.number, self.isolation, self.sessions) = (session, number, isolation, sessions)
+    init(_ isolation: Transaction.Isolation, _ sessions: SessionPool) {
+        (self.session, self.isolation, self.sessions) = (sessions.take(), isolation, sessions)
     }
 
     private func stamped(_ command: Document, isFirst: Bool = false) -> Document {
         var builder = DocumentBuilder(command, extraCapacity: 192)
-        builder.appendDocument("lsid") { $0.append("id", .binary(session)) }
-        builder.append("txnNumber", number)
+        builder.appendDocument("lsid") { $0.append("id", .binary(session.id)) }
+        builder.append("txnNumber", session.number)
         builder.append("autocommit", false)
         guard isFirst else { return builder.finish() }
         builder.append("startTransaction", true)
         let level = isolation == .serializable ? "linearizable" : "snapshot"
         builder.appendDocument("readConcern") { $0.append("level", level) }
-        builder.appendDocument("$clusterTime") { $0.append("clusterTime", .timestamp(sessions.time.withLock { $0 })) }
+        builder.appendDocument("$clusterTime") { $0.append("clusterTime", .timestamp(sessions.clusterTime)) }
         return builder.finish()
     }
 
@@ -152,19 +131,17 @@ final class TransactionAttempt: Sendable {
         to node: String, timeout: Duration?, by client: CairnClient
     ) async throws(ClientError) -> Document {
         let reply = try await client.relay(body, sequences: sequences, in: database, to: node, timeout: timeout)
-        if case .timestamp(let time)? = reply["operationTime"] {
-            // One that is far ahead of a later answer came from a wrong clock.
-            sessions.time.withLock { if time.rawValue > $0.rawValue || $0.seconds - time.seconds > 60 { $0 = time } }
-        }
+        if case .timestamp(let time)? = reply["operationTime"] { sessions.note(operationTime: time) }
         if let token = reply["recoveryToken"] { state.withLock { $0.token = token.compacted() } }
         if let error = ClientError.inside(reply) { throw error }
         return reply
     }
 
     /// Asks until some node knows the outcome.
-    func commit(by client: CairnClient, until deadline: ContinuousClock.Instant) async throws(ClientError) {
+    func commit(by client: CairnClient, timeout: Duration) async throws(ClientError) {
         guard case (var node?, let token) = state.withLock({ $0 }) else { return }
         let body = stamped(["commitTransaction": 1, "recoveryToken": token ?? .null])
+        var retry = RetryState(timeout: timeout, backoff: .failover)
         while true {
             do throws(ClientError) {
                 _ = try await send(body, to: node, timeout: nil, by: client)
@@ -174,11 +151,10 @@ final class TransactionAttempt: Sendable {
                 guard !error.isTransient, code.map({ QueryError.isTransient($0, isEnd: false) }) ?? true else {
                     throw error
                 }
-                guard error.code != .closed, ContinuousClock.now < deadline,
+                guard error.code != .closed, await retry.backOff(),
                     let next = try? await client.nodeAddresses().randomElement()
                 else { throw error.labelled("UnknownTransactionCommitResult") }
                 node = next
-                try? await Task.sleep(for: .milliseconds(20))
             }
         }
     }
