@@ -10,7 +10,8 @@ package struct BasicByteReader<Source: ByteSource, Failure: ByteReadingError> {
 
     @inlinable @inline(__always)
     package init(_ bytes: Source, from offset: Int = 0) {
-        precondition(offset >= 0 && offset <= bytes.count, "a reader begins outside its bytes")
+        // An offset beyond the end needs no check here: every read fails then.
+        precondition(offset >= 0, "a reader begins before its bytes")
         self.bytes = bytes
         self.offset = offset
     }
@@ -20,7 +21,7 @@ package struct BasicByteReader<Source: ByteSource, Failure: ByteReadingError> {
 
     /// The bytes that have not been read.
     @inlinable
-    package var rest: Source { unsafe bytes.slice(at: offset, count: remaining) }
+    package var rest: Source { unsafe bytes.slice(at: min(offset, bytes.count), count: max(remaining, 0)) }
 
     @inlinable @inline(__always)
     package mutating func integer<Number: FixedWidthInteger & BitwiseCopyable>(
@@ -33,7 +34,10 @@ package struct BasicByteReader<Source: ByteSource, Failure: ByteReadingError> {
     /// An unsigned LEB128 number: seven bits a byte, the lowest first; a set high bit says that more follow.
     @inlinable @inline(__always)
     package mutating func varint() throws(Failure) -> UInt64 {
-        let first = try integer(UInt8.self)
+        // Not by `integer`, whose check costs a search of a block some percent more.
+        guard offset < bytes.count else { throw Failure(fault: .truncated(need: 1, remaining: 0)) }
+        let first: UInt8 = unsafe bytes.load(at: offset)
+        offset &+= 1
         return first < 0x80 ? UInt64(first) : try varint(continuing: first)
     }
 
@@ -74,7 +78,7 @@ package struct BasicByteReader<Source: ByteSource, Failure: ByteReadingError> {
 
     /// Passes `count` bytes and returns where they begin.
     ///
-    /// Safety: this is the check that each unsafe access to the source relies on.
+    /// Safety: the unsafe accesses of the callers rely on this check.
     @inlinable @inline(__always)
     mutating func advance(by count: Int) throws(Failure) -> Int {
         guard count >= 0, count <= remaining else {

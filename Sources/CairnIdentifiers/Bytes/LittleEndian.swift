@@ -2,9 +2,12 @@
 extension [UInt8] {
     @inlinable @inline(__always)
     package mutating func append<Number: FixedWidthInteger>(littleEndian value: Number) {
-        if Number.bitWidth == 8 { return append(UInt8(truncatingIfNeeded: value)) }
-        // Safety: the bytes of an integer on the stack, read while it lives.
-        unsafe Swift.withUnsafeBytes(of: value.littleEndian) { unsafe append(contentsOf: $0) }
+        // Byte by byte: for so few, `append(contentsOf:)` costs more.
+        var rest = value
+        for _ in 0..<(Number.bitWidth / 8) {
+            append(UInt8(truncatingIfNeeded: rest))
+            rest >>= 8
+        }
     }
 
     /// Writes `value` over the bytes at `index`.
