@@ -13,8 +13,8 @@ import Testing
 
     init() async throws {
         cluster = try TestCluster(groups: 3, routers: 2)
-        for router in cluster.routers { router.level = .changeStreams }
-        for group in cluster.groups.values { group.replica.clusterLevel = .changeStreams }
+        for router in cluster.routers { router.level = .safeguards }
+        for group in cluster.groups.values { group.replica.clusterLevel = .safeguards }
         try await tick()
         try await cluster.ok(["create": "c", "placement": "single"])
     }
@@ -69,7 +69,7 @@ import Testing
     @Test func aClientsRouterThatHasMissedTheRiseOfTheLevelAsksBeforeItRefusesOrKeepsSilent() async throws {
         for router in cluster.routers {
             router.level = .first
-            router.askForLevel = { [unowned router] in router.level = .changeStreams }
+            router.askForLevel = { [unowned router] in router.level = .safeguards }
         }
         let stream = try await open(1)
         _ = try await cluster.run(["dropDatabase": 1], router: 1)

@@ -271,7 +271,7 @@ private final class Attempt {
         var request = question.request
         request.token = token
         if let repetition { request.body = repetition.marking(request.body) }
-        if caller.level >= .transactions { request.time = caller.time }
+        request.time = caller.time
         if deadline != .max {
             // A little less than there is, so that a group's word that the time is over comes before nobody waits for
             // it.

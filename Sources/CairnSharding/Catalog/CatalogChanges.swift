@@ -28,7 +28,7 @@ extension Router {
             indexes: indexes, placement: placement, isClustered: true,
             chunks: chunks ?? self.chunks(for: placement, of: id, namespace.database, options))
         descriptor.isCopy = isCopy
-        if level >= .transactions { descriptor.createdAt = time }
+        descriptor.createdAt = time
         if descriptor.lacksCollatedID, let collation = options["collation"]?.asDocument,
             let version = try await sharedRules(storing: [collation], context)
         {

@@ -85,21 +85,12 @@ extension Router {
             documents: statements, context)
         if let error = WriteReply(reply.body).firstError, error.code != .duplicateKey { throw error }
         let matched = try WriteReply(reply.body).each().map { $0.matched > 0 }
-        switch (isDropped: matched.first == true, isRenamed: matched.last == true) {
-        case (isDropped: true, isRenamed: true):
-            try await finishRename(renamed, from: from, to: target, context)
-            // What is to stay for a while is dropped by others, see `resumeCatalogWork`.
-            if keepingOld == 0 { try await finishDrop([gone], context) }
-            return .done
-        case (isDropped: false, isRenamed: true):
-            try await finishRename(renamed, from: from, to: target, context)
-            return .nameWasFree
-        case (isDropped: true, isRenamed: false):
-            // Only a leader of an older release does the one without the other.
-            try await reopen(dropped, context)
-            return .refused
-        case (isDropped: false, isRenamed: false): return .refused
-        }
+        guard matched.last == true else { return .refused }
+        try await finishRename(renamed, from: from, to: target, context)
+        guard matched.first == true else { return .nameWasFree }
+        // What is to stay for a while is dropped by others, see `resumeCatalogWork`.
+        if keepingOld == 0 { try await finishDrop([gone], context) }
+        return .done
     }
 
     /// Tells routers and groups of a collection's new name, once the catalog has it.

@@ -123,7 +123,6 @@ extension Router {
     func announce(
         _ kind: Change.Kind, of origin: Change.Origin, details: Document = [:], for command: CommandContext
     ) async throws(QueryError) {
-        guard await isAt(.changeStreams) else { return }
         // The number makes it differ from the last one.
         var head = origin.names.appending("number", .int64(Int64(bitPattern: random())))
             .appending("kind", .text(kind.rawValue))

@@ -21,7 +21,7 @@ extension Router {
         let maker = try await hereOrApart(reading: rest.stages.byteCount, context) { () throws(QueryError) in
             try EventMaker(options, pipeline)
         }
-        try await require(.changeStreams, for: "change streams")
+        try await require(.aboveFirst, for: "change streams")
         let (audience, start) = try await join(options, for: context)
         try makeRoomForCursor()
         let id = cursors.newID(random: random)

@@ -15,6 +15,12 @@ struct ReadConcern {
     }
 }
 
+extension Level {
+    /// A cluster is at the first level only from its start until its nodes have met. Until then groups take no
+    /// transactions and record no changes.
+    static let aboveFirst = Level(rawValue: first.rawValue + 1)
+}
+
 // Times that clients name, and reads at one of them outside transactions.
 extension Router {
     /// How long a command waits for a new cluster to find its level.
@@ -39,7 +45,7 @@ extension Router {
             guard clock.nanoseconds < end else {
                 throw QueryError(
                     .commandNotSupported,
-                    "\(what) need cluster level \(needed), and this router knows of level \(level): upgrade all nodes, "
+                    "\(what) need a higher cluster level, and this router knows of level \(level): upgrade all nodes, "
                         + "and leave node.level out")
             }
             await sleep(nanoseconds: askForLevel == nil ? 20_000_000 : 200_000_000)
@@ -56,7 +62,7 @@ extension Router {
     ///
     /// - Returns: the snapshot, if the client names it.
     func prepareSnapshot(for concern: ReadConcern) async throws(QueryError) -> Version? {
-        if level < .transactions { try await require(.transactions, for: "transactions and snapshot reads") }
+        if level == .first { try await require(.aboveFirst, for: "transactions and snapshot reads") }
         for time in [concern.after, concern.at].compactMap(\.self) where !caller.hear(Version(time)) {
             throw QueryError(
                 .invalidOptions, "the readConcern names a time, \(time.seconds), that is far ahead of this node's clock"
@@ -111,7 +117,7 @@ extension Router {
 
     /// The snapshot for a pipeline that joins collections at the router; nil when its command has one.
     func snapshotForJoins(_ context: CommandContext) async throws(QueryError) -> RouterTransaction? {
-        guard context.transaction == nil, context.readVersion == nil, await isAt(.transactions) else { return nil }
+        guard context.transaction == nil, context.readVersion == nil, await isAt(.aboveFirst) else { return nil }
         return try await beginReading(context)
     }
 
@@ -152,7 +158,6 @@ extension Router {
     func renamingVersion(
         of collections: [CollectionDescriptor], _ context: CommandContext
     ) async throws(QueryError) -> Version {
-        guard level >= .transactions else { return .zero }
         let places = collections.flatMap { collection in collection.groups.map { ($0, collection.id) } }
         return try await caller.highestPromise(of: places, context)
     }

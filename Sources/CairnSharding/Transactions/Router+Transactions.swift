@@ -62,7 +62,7 @@ extension Router {
         guard let number = command.session?.transactionNumber, let id = command.sessionID.map({ Array($0.data) }),
             let mixed = SessionStamp(session: owner.mixedSession(id), transactionNumber: number)
         else { return nil }
-        if (Level.recorded..<Level.safeguards).contains(level) { return mixed }
+        if level > .first, level < .safeguards { return mixed }
         if let begun = transactions[mixed.session], begun.id == mixed, begun.isOwn(command) { return mixed }
         return SessionStamp(session: owner.session(id), transactionNumber: number)
     }

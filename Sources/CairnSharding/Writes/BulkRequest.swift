@@ -154,7 +154,7 @@ struct BulkRequest {
 
     /// Under which part of the numbered write an insertion is remembered. In order, insertions between other
     /// operations go one by one, and each would write a record of all before it. Without an order they go together,
-    /// and ``InsertionParts`` decides.
+    /// and ``InsertBatch/part(of:)`` decides.
     func part(of operation: BulkOperation) -> Int32 {
         isOrdered ? max(0, statementIDs[operation.index] / GroupRequest.statementsOfPart) : 0
     }

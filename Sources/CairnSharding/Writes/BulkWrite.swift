@@ -96,9 +96,7 @@ private final class BulkWriter {
         var batch = try await router.insertBatch(
             operations.map(\.statement), statementIDs: operations.map { request.statementIDs[$0.index] },
             of: context.session, options)
-        batch.parts =
-            request.isOrdered
-            ? .one(request.part(of: operations[0])) : await router.insertionParts(for: batch.statementIDs)
+        if request.isOrdered { batch.part = request.part(of: operations[0]) }
         let writer = InsertWriter(
             router: router, namespace: request.namespaces[operations[0].namespace], batch: batch, stamp: stamp,
             mayBeRetry: context.session != nil, options: options, context)

@@ -42,10 +42,8 @@ extension Router {
             throw .stale
         }
         for (question, reply) in zip(questions, replies) {
-            // Nodes of an older version name no term, and cannot be asked for one.
-            guard let term = reply.term else { continue }
             var confirmation = question
-            confirmation.request.body = ExecutedBody(part: part, claimedIn: term).document
+            confirmation.request.body = ExecutedBody(part: part, claimedIn: reply.term).document
             // As the search beside it does.
             confirmation.endsWithCommand = true
             claim.confirmations.append(confirmation)

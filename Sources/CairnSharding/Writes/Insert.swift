@@ -32,7 +32,6 @@ extension Router {
             documents, statementIDs: try Router.statementIDs(of: command, count: documents.count), of: command.session,
             options)
         batch.refusals.merge(command.unreadable) { $1 }
-        batch.parts = await insertionParts(for: batch.statementIDs)
 
         let stamp = command.session ?? command.routersStamp ?? caller.takeSession()
         defer { if command.session == nil { caller.giveBack(stamp) } }
@@ -103,13 +102,16 @@ struct InsertBatch {
     /// The documents that no group is asked about.
     var refusals: [Int: QueryError] = [:]
     var statementIDs: [Int32]
-    var parts = InsertionParts.one(0)
+    /// The part of the numbered write under which groups remember all documents; nil to go by each one's number.
+    var part: Int32?
 
     init(statementIDs: [Int32]) {
         self.statementIDs = statementIDs
     }
 
-    func part(of index: Int) -> Int32 { parts.part(of: statementIDs[index]) }
+    /// A group rewrites a part's record with each request, so a long insertion has many parts. The part does not depend
+    /// on placement, since a retry may find the collection placed otherwise.
+    func part(of index: Int) -> Int32 { part ?? GroupRequest.part(ofInsertion: statementIDs[index]) }
 
     func idBytes(of index: Int) -> Int { documents[index].first?.bytes.count ?? 0 }
 
@@ -326,7 +328,7 @@ final class InsertWriter {
             (present, _) async throws(QueryError) in
             descriptor = present
             try await earlier.meet(present, context) {
-                EarlierTries.parts(of: batch.statementIDs.map { (part: batch.parts.part(of: $0), id: $0) })
+                EarlierTries.parts(of: batch.statementIDs.enumerated().map { (part: batch.part(of: $0), id: $1) })
             }
             try await round()
         }
