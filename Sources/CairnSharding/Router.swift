@@ -1,9 +1,11 @@
-import CairnSecurity
 import CairnBSON
 import CairnQuery
 
 /// Carries out the commands of clients: finds out which groups a command concerns, asks them, and puts their answers
 /// together as MongoDB would have answered.
+///
+/// The router itself only wires its parts together and hands each command to one of them. A part is given the parts
+/// below it, and none knows the router.
 ///
 /// It holds no socket, clock or thread: groups are reached through a ``GroupGateway``, time through a ``RouterClock``.
 /// One router serves all the connections of one event loop, whose commands interleave at every `await`; it is used by
@@ -14,63 +16,70 @@ import CairnQuery
 /// cannot act twice: reads, and writes that carry a ``SessionStamp``; every write carries one, the client's or the
 /// router's own.
 public final class Router {
-    public private(set) var layout: ClusterLayout
+    /// The parts keep the options that they began with. The two limits that can change reach them with ``tick()``.
     public private(set) var options: RouterOptions
     let caller: GroupCaller
-    let clock: any RouterClock
-    let random: () -> UInt64
-    /// Where pipelines meet and long arguments are read, so that no other command of the loop waits for them; nil:
-    /// here.
-    let workers: (any ReaderPool)?
-    /// Where pipelines that meet here put what does not fit into memory; nil makes that an error.
-    public var spill: (any SpillStore)?
+    let catalog: Catalog
+    let cursors: Cursors
+    let snapshots: Snapshots
+    let transactions: Transactions
+    let commits: Commits
+    let statistics: Reports
+    let reads: Reads
+    let writes: Writes
+    let streams: Streams
+    let aggregation: Aggregation
+    let definitions: Definitions
+    let listings: Listings
+    let copier: Copier
+    let indexes: Indexes
+    let upkeep: CatalogUpkeep
 
-    /// What is known to the node that this router serves, if it serves one.
-    public weak var reports: (any NodeReports)?
-
-    /// Brings ``level`` up to date, for an owner that is not told when it rises.
-    package var askForLevel: (() async -> Void)?
-
-    var shardMap = ShardMap()
-    var cursors = CursorTable()
-    /// The last transaction of each session.
-    var transactions: [SessionStamp: RouterTransaction] = [:]
-    package var openSessions = OpenSessions()
-    package internal(set) var transactionCounts = TransactionCounts()
-    let barrier: ReadBarrier
-    var snapshots = OpenSnapshots()
-    let hub: ChangeHub
-    var readMemory = ReadMemory()
-    /// How far the index builds have come that commands of this router wait for.
-    public internal(set) var indexBuilds = IndexBuildTable()
-    var upkeep = CatalogUpkeep()
-    var leases = CatalogLeaseWatch()
-    private var objectIDs: ObjectIDGenerator
-
-    /// - Parameter random: seeds ids of objects, cursors and sessions, which must differ between routers; unpredictable
-    ///   in production, since whoever guesses a cursor's id could read it.
+    /// - Parameters:
+    ///   - workers: for work that would hold up the loop; nil does it on the loop.
+    ///   - random: seeds ids of objects, cursors and sessions, which must differ between routers; unpredictable in
+    ///     production, since whoever guesses a cursor's id could read it.
     public init(
         layout: ClusterLayout, gateway: any GroupGateway, clock: any RouterClock,
         options: RouterOptions = RouterOptions(), workers: (any ReaderPool)? = nil,
         random: @escaping () -> UInt64
     ) {
-        self.layout = layout
-        self.clock = clock
         self.options = options
-        self.random = random
-        self.workers = workers
-        objectIDs = ObjectIDGenerator(seed: random())
+        let ids = ObjectIDs(seed: random(), clock)
+        let work = Offloader(workers, clock, options)
         caller = GroupCaller(layout: layout, gateway: gateway, clock: clock, options: options, random: random)
-        barrier = ReadBarrier(caller, clock, layout: layout)
-        hub = ChangeHub(caller, clock, options, groups: layout.dataGroups)
+        catalog = Catalog(CatalogStore(caller: caller, work: work))
+        cursors = Cursors(caller, work)
+        snapshots = Snapshots(caller)
+        transactions = Transactions(catalog, cursors, snapshots)
+        commits = Commits(caller: caller, transactions: transactions)
+        statistics = Reports(catalog)
+        let lets = CommandVariables(work: work, snapshots: snapshots)
+        let reader = GroupReader(cursors, snapshots)
+        let virtual = VirtualCollections(catalog: catalog, reports: statistics)
+        let pipelines = Pipelines(catalog, cursors, reader, snapshots, virtual)
+        reads = Reads(
+            catalog: catalog, cursors: cursors, reader: reader, pipelines: pipelines, virtual: virtual, lets: lets)
+        writes = Writes(catalog: catalog, cursors: cursors, lets: lets, ids: ids)
+        streams = Streams(catalog, cursors, pipelines)
+        aggregation = Aggregation(
+            catalog: catalog, cursors: cursors, reader: reader, pipelines: pipelines, reports: statistics,
+            streams: streams, writes: writes, lets: lets)
+        definitions = Definitions(catalog: catalog, reports: statistics)
+        listings = Listings(catalog: catalog, cursors: cursors, reports: statistics)
+        copier = Copier(
+            catalog: catalog, reader: reader, pipelines: pipelines, writes: writes, builds: IndexBuildTable())
+        indexes = Indexes(catalog: catalog, copier: copier)
+        upkeep = CatalogUpkeep(catalog)
     }
 
-    /// Takes a newer layout; an older one is passed over.
-    public func adopt(_ layout: ClusterLayout) {
-        guard layout.version > self.layout.version else { return }
-        self.layout = layout
-        caller.adopt(layout)
-        barrier.adopt(layout)
+    /// To be called about once a second: ends the cursors and transactions whose time is over, and keeps the others
+    /// alive at the groups.
+    public func tick() {
+        transactions.tick(lifetime: options.transactionNanoseconds)
+        snapshots.tick()
+        streams.tick()
+        cursors.tick(idle: options.cursorIdleNanoseconds)
     }
 
     /// Changes after how long a cursor that nobody asks for is closed.
@@ -79,73 +88,7 @@ public final class Router {
     /// Changes after how long a transaction is aborted.
     public func setTransactionLifetime(nanoseconds: UInt64) { options.transactionNanoseconds = nanoseconds }
 
-    /// How many cursors clients hold open.
-    public var openCursors: Int { cursors.count }
-
-    /// Has the ids of the cursors say that this router is the one of that loop of its node; see ``place(ofCursor:)``.
-    public func numberCursors(ofPlace place: Int) { cursors.place = place }
-
-    /// The loop whose router has a cursor, if it is one of this node, by what its id says.
-    public static func place(ofCursor id: Int64) -> Int { CursorTable.place(of: id) }
-
-    /// Takes in that a client used a session, for whatever it was: its cursors stay open for its sake.
-    public func noteUse(ofSession id: Binary) { cursors.noteUse(of: id, now: clock.nanoseconds) }
-
-    /// Closes the cursors of sessions that have ended, or with nil those of all sessions.
-    public func closeCursors(ofSessions ids: [Binary]?) { closeCursors(ofSessions: ids) { _ in true } }
-
-    /// The same for the cursors of some users only.
-    package func closeCursors(ofSessions ids: [Binary]?, where isMeant: (Account?) -> Bool) {
-        closeAtGroups(cursors.remove(ofSessions: ids, where: isMeant))
-    }
-
-    /// The same for sessions that may be thousands.
-    package func closeCursorsInTurns(ofSessions ids: [Binary]?, where isMeant: (Account?) -> Bool) async {
-        var began = clock.nanoseconds
-        for id in ids ?? cursors.sessionIDs {
-            closeCursors(ofSessions: [id], where: isMeant)
-            // Not `makeWay`: sessions end also when the command that asked for it is cancelled.
-            if clock.nanoseconds &- began > options.turnNanoseconds {
-                await clock.waitForOthers()
-                began = clock.nanoseconds
-            }
-        }
-    }
-
-    /// Puts requests that are for nodes, and not for groups, to all nodes but the router's own.
-    ///
-    /// - Parameter purpose: what they are to do, for messages.
-    /// - Throws: code 6 when one has not answered; the others have had all requests then.
-    package func askOtherNodes(_ requests: [GroupRequest], to purpose: String) async throws(QueryError) {
-        var nodes = layout.nodes.filter { $0.id != caller.ownNode && $0.state != .lost && !$0.isAwaited }.map(\.id)
-        guard !nodes.isEmpty else { return }
-        try await require(.safeguards, for: "requests to \(purpose) on other nodes")
-        var silent: [NodeID] = []
-        for request in requests {
-            let results = await caller.ask(nodes.map { Question(.meta, request, at: $0) }, ownStep)
-            silent += zip(nodes, results).filter { (try? $1.get()) == nil }.map(\.0)
-            nodes.removeAll(where: silent.contains)
-        }
-        guard !silent.isEmpty else { return }
-        let names = silent.map { "node \($0.rawValue)" }.joined(separator: ", ")
-        throw QueryError(.hostUnreachable, "no answer from \(names) when asked to \(purpose); all others have done it")
-    }
-
-    /// Ends the cursors and transactions that were begun with an account that does not hold any more.
-    package func endWork(where isVoid: (Account) -> Bool) {
-        abortTransactions(where: isVoid)
-        closeAtGroups(cursors.remove(where: isVoid))
-    }
-
-    /// The cursors that wait for their clients, in the shape of `$currentOp` with `idleCursors`.
-    public func idleCursors(host: String) -> [Document] {
-        cursors.ids.sorted().compactMap { cursors.idleDocument(of: $0, host: host) }
-    }
-
-    /// The same for a loop on which others wait.
-    package func idleCursorsInTurns(host: String) async -> [Document] {
-        await clock.compactMapInTurns(cursors.ids.sorted()) { cursors.idleDocument(of: $0, host: host) }
-    }
+    // MARK: - Commands
 
     /// Whether ``run(_:)`` knows the command, so that the server's own table need not.
     public static func handles(_ commandName: String) -> Bool { RoutedCommand.named(commandName) != nil }
@@ -154,107 +97,95 @@ public final class Router {
     public func run(_ command: ClientCommand) async -> Document {
         var command = command
         if command.session != nil {
-            if let owner = command.sessionOwner.take() { command.session = stamp(of: command, by: owner) }
+            if let owner = command.sessionOwner.take() { command.session = transactions.stamp(of: command, by: owner) }
             if command.body["autocommit"] != nil { return await runIsolated(command) }
-            do { try await endTransaction(before: command) } catch { return Router.errorReply(error) }
+            do { try await transactions.end(before: command) } catch { return Reply.error(error) }
         }
-        switch await runSingle(command) {
-        case .reply(let reply)?: return owned(reply, by: command)
-        case .startOver(let again)?: return await carryOut(again, in: nil)
-        case nil: return command.isIsolated ? await runIsolated(command) : await carryOut(command, in: nil)
+        return await execute(command)
+    }
+
+    /// Begins a command on the fast path, without a task; see ``FastPathOutcome``.
+    ///
+    /// - Parameter completion: called once if this returns true, on the router's loop, perhaps before this returns.
+    /// - Returns: false, with nothing begun, when the command is for ``run(_:)``, as all are that have a mistake.
+    public func begin(_ command: ClientCommand, completion: @escaping (FastPathOutcome) -> Void) -> Bool {
+        begin(command, nil, completion)
+    }
+
+    private func begin(
+        _ command: ClientCommand, _ cancellation: Cancellation?, _ completion: @escaping (FastPathOutcome) -> Void
+    ) -> Bool {
+        guard let path = command.declaration?.fastPath, !command.namesUserRoles, !command.namesClusterTime else {
+            return false
+        }
+        return switch path {
+        case .insert: writes.beginInsert(command, completion)
+        case .update: writes.beginUpdate(command, completion)
+        case .find: reads.beginFind(command, cancellation, completion)
+        case .aggregate: aggregation.begin(command, cancellation, completion)
         }
     }
 
-    /// The long way of a command.
-    func carryOut(_ command: ClientCommand, in transaction: RouterTransaction?) async -> Document {
+    /// The path of every command, in its context's transaction if there is one: the fast path, and then the general
+    /// one for what that has not answered.
+    private func execute(_ command: ClientCommand) async -> Document {
+        let transaction = command.context.transaction
+        let (awaited, cancellation) = (Awaited<FastPathOutcome>(), Cancellation())
+        guard begin(command, cancellation, { awaited.set($0) }) else {
+            if transaction == nil, command.isIsolated { return await runIsolated(command) }
+            return await carryOut(command, in: transaction)
+        }
+        switch await awaited.result(isInterruptible: command.declaration?.specification.effect == .reads) {
+        case .reply(let reply)?: return cursors.claim(reply, for: command)
+        case .startOver(let again)?: return await carryOut(again, in: transaction)
+        case nil:
+            cancellation.action?()
+            return Reply.error(.interruption)
+        }
+    }
+
+    /// The general path.
+    private func carryOut(_ command: ClientCommand, in transaction: RouterTransaction?) async -> Document {
         var command = command
         do throws(QueryError) {
             guard let declaration = command.declaration else {
                 throw QueryError(.commandNotFound, "no such command: '\(command.name)'")
             }
             let specification = declaration.specification
-            command.context = try context(of: command, specification)
+            command.context = try caller.context(of: command, specification)
             command.context.transaction = transaction
             if specification.effect == .writes, transaction == nil { command.context.operationTime = OperationTime() }
-            try Router.admit(command, specification)
+            try specification.check(database: command.database)
+            try VirtualCollections.admit(command, specification)
             do throws(QueryError) {
-                let answer = try await declaration.run(self, command)
-                return owned(reply(answer, changedAt: command.context.operationTime?.version), by: command)
+                let reply = try await declaration.run(self, command)
+                return cursors.claim(
+                    caller.dating(reply, changedAt: command.context.operationTime?.version), for: command)
             } catch  where error.code == .commandNotSupportedOnView && specification.traits.contains(.readsViews) {
                 // What the router took for a collection has become a view: it knows now.
-                return owned(try await declaration.run(self, command), by: command)
+                return cursors.claim(try await declaration.run(self, command), for: command)
             }
         } catch {
-            return Router.reply(to: command, failingWith: error)
+            return Reply.error(error, of: command)
         }
     }
 
-    /// Notes whose the cursor is that a reply gives out, if it does.
-    private func owned(_ reply: Document, by command: ClientCommand) -> Document {
-        if cursors.hasUnclaimed {
-            cursors.claim(
-                reply, of: command, now: clock.nanoseconds, wallMilliseconds: clock.wallMilliseconds)
+    /// Carries out a command that says `autocommit`, `startTransaction` or `readConcern: snapshot`.
+    private func runIsolated(_ command: ClientCommand) async -> Document {
+        let isEnd = command.name == "commitTransaction" || command.name == "abortTransaction"
+        let reply: Document
+        do throws(QueryError) {
+            reply =
+                if !command.isInTransaction {
+                    try await snapshots.run(command) { await carryOut($0, in: $1) }
+                } else if isEnd {
+                    try await commits.end(command)
+                } else {
+                    try await transactions.run(command) { await execute($0) }
+                }
+        } catch {
+            reply = Reply.error(error)
         }
-        return reply
-    }
-
-    func context(
-        of command: ClientCommand, _ specification: CommandSpecification
-    ) throws(QueryError) -> CommandContext {
-        let deadline = if let given = command.deadline { given } else { try deadline(of: command, specification) }
-        let isLimited = command.body["maxTimeMS"]?.isTruthy == true
-        return CommandContext(
-            deadline: deadline, limit: isLimited ? deadline : nil, session: command.session, account: command.account)
-    }
-
-    /// When to give up a command that is about to begin.
-    private func deadline(of command: ClientCommand, _ specification: CommandSpecification) throws(QueryError) -> UInt64
-    {
-        let now = clock.nanoseconds
-        if let limit = try command.body.count("maxTimeMS"), limit > 0, specification.timeLimit != .awaitsData {
-            return now &+ UInt64(limit) &* 1_000_000
-        }
-        guard specification.timeLimit == .usual else { return .max }
-        return now + options.commandNanoseconds + UInt64(command.statementCount) * options.statementNanoseconds
-            + UInt64(command.byteCount) * options.byteNanoseconds
-    }
-
-    private static func admit(_ command: ClientCommand, _ specification: CommandSpecification) throws(QueryError) {
-        try specification.check(database: command.database)
-        guard let collection = specification.collection(of: command.body) else { return }
-        let namespace = Namespace(trusted: command.database, collection)
-        try Router.refuseAbsent(namespace)
-        if specification.effect == .writes, collection == Router.systemProfile || Router.showsUsers(namespace) {
-            throw QueryError(.invalidNamespace, "cannot write to '\(namespace)'")
-        }
-    }
-
-    /// To be called about once a second: closes cursors that nobody asks for any more, and those of sessions that have
-    /// expired, and aborts transactions whose time is over.
-    public func tick() {
-        expireTransactions()
-        keepTransactions()
-        keepSnapshots()
-        hub.tick()
-        let (now, idle) = (clock.nanoseconds, options.cursorIdleNanoseconds)
-        closeAtGroups(cursors.removeForgotten(now: now, queryBytesMax: options.cursorQueryBytesMax))
-        clock.forEachInTurns(cursors.ids) { [weak self] id in
-            if let cursor = self?.cursors.removeIfIdle(id, now: now, after: idle) { self?.closeAtGroups(cursor) }
-        }
-    }
-
-    func makeObjectID() -> ObjectID {
-        objectIDs.next(seconds: UInt32(truncatingIfNeeded: clock.wallMilliseconds / 1000))
-    }
-}
-
-extension Router: GroupLeaders {
-    public var groupCount: Int { layout.groups.count }
-
-    public func ask(
-        leaderOf group: GroupID, _ request: GroupRequest, deadline: UInt64,
-        completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
-    ) {
-        caller.start(Question(group, request), CommandContext(deadline: deadline), completion: completion)
+        return command.isInTransaction ? Self.labelled(reply, isEnd: isEnd) : reply
     }
 }

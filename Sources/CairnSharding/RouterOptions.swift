@@ -36,9 +36,9 @@ public struct RouterOptions: Sendable {
     public var queryBytesMax = 256 << 20
     /// What queries of the node may hold together; nil for no more than each one's own limits.
     public var queryMemory: MemoryAccount?
-    /// Steps (`WorkMeter`) of what is evaluated where the command stands; what takes more is begun anew apart.
+    /// Steps (`WorkMeter`) of what is evaluated on the loop; what takes more is begun anew on a worker.
     public var stepsAtOnce = 20_000
-    /// Bytes of a filter or a pipeline that are read where the command stands; longer ones are read apart.
+    /// Bytes of a filter or a pipeline that are parsed on the loop; longer ones are offloaded.
     public var argumentBytesAtOnce = 16 << 10
     /// Whether a short query over several groups is answered by one node that has replicas of all of them.
     public var readsJointly = true

@@ -73,7 +73,7 @@ struct CrudTests {
         #expect(again["n"] == 0 && cluster.commandsBegun == 3)
         let error = again["writeErrors"]?.asArray?[0]?.asDocument
         #expect(error?["code"] == 11000 && error?["index"] == 0 && error?["keyValue"]?.asDocument == ["_id": 7])
-        // A field that the short way does not know is left to the long one.
+        // A field that the fast path does not know is left to the general one.
         _ = try await insertOne(["_id": 8], ["maxTimeMS": 1000])
         #expect(cluster.commandsBegun == 3)
         #expect(try await cluster.all("things", filter: ["a": 2])[0].first?.value.asObjectID != nil)

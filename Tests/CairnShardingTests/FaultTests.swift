@@ -76,7 +76,7 @@ struct FaultTests {
         }
     }
 
-    /// It began the short way, under a number of the router's, which the long way has to go on with.
+    /// It began on the fast path, under a number of the router's, which the general path has to go on with.
     @Test func C12_aLostAnswerAndANewEpochTogetherChangeANamedDocumentOnce() async throws {
         let cluster = try TestCluster(groups: 6, routers: 2)
         #expect(try await cluster.insert("a", numbers(10))["n"] == 10)

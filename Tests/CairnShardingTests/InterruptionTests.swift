@@ -82,7 +82,7 @@ import Testing
     @Test func aGroupThatIsClosedEndsItsReads() async throws {
         let replica = cluster.group(1).replica
         let descriptor = try #require(
-            try await cluster.routers[0].collection(Namespace(database: "test", collection: "c"), .endless))
+            try await cluster.routers[0].catalog.collection(Namespace(database: "test", collection: "c"), .endless))
         var request = GroupRequest(
             .find, collection: descriptor.id, epoch: descriptor.epoch, body: ["filter": ["a": 1]])
         request.token = 77
@@ -97,7 +97,7 @@ import Testing
     @Test func anInterruptionThatOvertakesItsReadEndsIt() async throws {
         let replica = cluster.group(1).replica
         let descriptor = try #require(
-            try await cluster.routers[0].collection(Namespace(database: "test", collection: "c"), .endless))
+            try await cluster.routers[0].catalog.collection(Namespace(database: "test", collection: "c"), .endless))
         replica.execute(GroupRequest(.interrupt, collection: .system, body: ["token": .int64(77)])) { _ in }
         var request = GroupRequest(
             .find, collection: descriptor.id, epoch: descriptor.epoch, body: ["filter": ["a": 1]])
@@ -128,7 +128,7 @@ import Testing
     @Test func aGroupEndsTheReadThatItIsToldOf() async throws {
         let replica = cluster.group(1).replica
         let descriptor = try #require(
-            try await cluster.routers[0].collection(Namespace(database: "test", collection: "c"), .endless))
+            try await cluster.routers[0].catalog.collection(Namespace(database: "test", collection: "c"), .endless))
         var answer: Result<GroupReply, GroupFailure>?
         var request = GroupRequest(
             .find, collection: descriptor.id, epoch: descriptor.epoch, body: ["filter": ["a": 1]])

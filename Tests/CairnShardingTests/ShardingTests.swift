@@ -19,7 +19,7 @@ struct ShardingTests {
             var counts = [GroupID: Int]()
             let total = 30_000
             for number in 0..<total {
-                counts[Targeting.owner(of: .int32(Int32(number)), in: descriptor).group, default: 0] += 1
+                counts[ShardKey.owner(of: .int32(Int32(number)), in: descriptor).group, default: 0] += 1
             }
             for (group, count) in counts {
                 let share = Double(count) * Double(groups) / Double(total)
@@ -35,23 +35,23 @@ struct ShardingTests {
     }
 
     @Test func targetingFindsTheIDAndNothingElse() throws {
-        #expect(try Targeting.id(in: ["_id": 5], nil) == 5)
-        #expect(try Targeting.id(in: ["_id": ["$eq": 5], "x": 1], nil) == 5)
-        #expect(try Targeting.id(in: ["_id": ["a": 5]], nil) == ["a": 5])
-        #expect(try Targeting.id(in: ["_id": ["$gt": 5]], nil) == nil)
-        #expect(try Targeting.id(in: ["x": 5], nil) == nil)
-        #expect(try Targeting.id(in: ["$or": [["_id": 5], ["_id": 6]]], nil) == nil)
-        #expect(try Targeting.id(in: ["_id": .regex(RegularExpression(pattern: "a"))], nil) == nil)
+        #expect(ShardKey.id(in: ["_id": 5], nil) == 5)
+        #expect(ShardKey.id(in: ["_id": ["$eq": 5], "x": 1], nil) == 5)
+        #expect(ShardKey.id(in: ["_id": ["a": 5]], nil) == ["a": 5])
+        #expect(ShardKey.id(in: ["_id": ["$gt": 5]], nil) == nil)
+        #expect(ShardKey.id(in: ["x": 5], nil) == nil)
+        #expect(ShardKey.id(in: ["$or": [["_id": 5], ["_id": 6]]], nil) == nil)
+        #expect(ShardKey.id(in: ["_id": .regex(RegularExpression(pattern: "a"))], nil) == nil)
         let chunks = ShardMap.spread(over: [1, 2, 3])
         let descriptor = CollectionDescriptor(
             id: CollectionID(100), uuid: [UInt8](repeating: 0, count: 16), database: "d", name: "c", chunks: chunks)
-        #expect(try Targeting.targets(for: ["x": 1], in: descriptor, nil).groups == [1, 2, 3])
-        #expect(try Targeting.targets(for: ["_id": 1], in: descriptor, nil).groups.count == 1)
-        #expect(try Targeting.targets(for: ["_id": ["$in": []]], in: descriptor, nil).groups.count == 1)
+        #expect(try ShardKey.targets(for: ["x": 1], in: descriptor, nil).groups == [1, 2, 3])
+        #expect(try ShardKey.targets(for: ["_id": 1], in: descriptor, nil).groups.count == 1)
+        #expect(try ShardKey.targets(for: ["_id": ["$in": []]], in: descriptor, nil).groups.count == 1)
         let loose = try Collation.parse(["locale": "en", "strength": 1])
-        #expect(try Targeting.id(in: ["_id": "a"], loose) == nil, "it means several")
-        #expect(try Targeting.id(in: ["_id": 5], loose) == 5)
-        #expect(try Targeting.targets(for: ["_id": "a"], in: descriptor, loose).groups == [1, 2, 3])
+        #expect(ShardKey.id(in: ["_id": "a"], loose) == nil, "it means several")
+        #expect(ShardKey.id(in: ["_id": 5], loose) == 5)
+        #expect(try ShardKey.targets(for: ["_id": "a"], in: descriptor, loose).groups == [1, 2, 3])
     }
 
     @Test func eachGroupIsToldOfTheIDsThatItCanHold() throws {
@@ -60,18 +60,18 @@ struct ShardingTests {
             chunks: ShardMap.spread(over: [1, 2, 3]))
         let ids = (0..<100).map { Value.int32($0) }
         let filter: Document = ["x": 1, "_id": ["$in": .array(BSONArray(ids))], "y": ["$gt": 2]]
-        let targets = try Targeting.targets(for: filter, in: descriptor, nil)
+        let targets = try ShardKey.targets(for: filter, in: descriptor, nil)
         #expect(targets.groups == [1, 2, 3])
         var seen: [Value] = []
         for (place, group) in targets.groups.enumerated() {
-            let asked = targets.questions(.find, ["filter": .document(filter), "limit": 5], of: descriptor)[place]
+            let asked = targets.calls(.find, ["filter": .document(filter), "limit": 5], of: descriptor)[place]
                 .request.body
             #expect(asked["limit"] == 5)
             let own = try #require(asked["filter"]?.asDocument)
             #expect(own.map(\.name) == ["x", "_id", "y"])
             let list = try #require(own["_id"]?.asDocument?["$in"]?.asArray)
             for id in list {
-                #expect(Targeting.owner(of: id, in: descriptor).group == group)
+                #expect(ShardKey.owner(of: id, in: descriptor).group == group)
                 seen.append(id)
             }
         }
@@ -83,7 +83,7 @@ struct ShardingTests {
             ["$or": [["_id": few]], "_id": ["$in": .array(BSONArray(ids))]],
             ["_id": ["$in": .array(BSONArray(ids)), "$gt": 5]], ["x": 1],
         ] as [Document] {
-            let targets = try Targeting.targets(for: whole, in: descriptor, nil)
+            let targets = try ShardKey.targets(for: whole, in: descriptor, nil)
             #expect(!targets.haveOwnFilters, "another list may be the one that decides: \(whole)")
         }
     }

@@ -1,107 +1,31 @@
-import CairnBSON
 public import CairnQuery
 
-/// The layout in the meta group: one document, which is changed only on condition that nobody else changed it.
+// The layout in the meta group, for the router's owner; `LayoutStore` describes each.
 extension Router {
-    /// The layout that the meta group has, or nil as long as it is the configuration's.
+    private var layouts: LayoutStore { LayoutStore(catalog: catalog) }
+
     public func storedLayout(deadline: UInt64) async throws(QueryError) -> ClusterLayout? {
-        let context = CommandContext(deadline: deadline)
-        let body = FindBody(filter: ["_id": "layout"], first: 1).document
-        let reply = try await askCatalog(.find, CatalogCollections.layout, body: body, context)
-        guard let document = reply.documents.first else { return nil }
-        guard let layout = ClusterLayout(document: document) else {
-            throw QueryError(.internalError, "the layout in the meta group does not decode")
-        }
-        return layout
+        try await layouts.storedLayout(deadline: deadline)
     }
 
-    /// Changes the layout in the meta group.
-    ///
-    /// The router does not go by the result yet: its owner has it adopt the layout once there are connections to new
-    /// nodes, for that is when its gateway takes them.
-    ///
-    /// - Returns: the layout that holds the change.
-    /// - Throws: ``QueryError`` when the change is refused (``ClusterLayout/applying(_:)``) or the meta group does not
-    ///   answer.
     public func changeLayout(_ change: LayoutChange, deadline: UInt64) async throws(QueryError) -> ClusterLayout {
-        let context = CommandContext(deadline: deadline)
-        return try await repeatingWhileStale(context) { (_) async throws(QueryError) in
-            let stored = try await storedLayout(deadline: deadline)
-            // After a cluster has moved as a whole, the nodes have the stored version with newer addresses.
-            let current = stored.map { $0.version <= layout.version ? layout : $0 } ?? layout
-            let next = try current.applying(change)
-            if next == current { return current }
-            if try await store(next, over: stored, context) { return next }
-            throw .stale
-        }
+        try await layouts.changeLayout(change, deadline: deadline)
     }
 
-    /// Puts a layout into the meta group that is newer than the one it has: a recovery made it, while the group had no
-    /// leader.
     public func restore(_ newer: ClusterLayout, over stored: ClusterLayout?, deadline: UInt64) async throws(QueryError)
     {
-        let context = CommandContext(deadline: deadline)
-        guard newer.version > stored?.version ?? 0 else { return }
-        _ = try await store(newer, over: stored, context)
+        try await layouts.restore(newer, over: stored, deadline: deadline)
     }
 
-    /// The groups of which the node still holds a replica, as their leaders say.
     public func groups(on node: NodeID, deadline: UInt64) async throws(QueryError) -> [GroupID] {
-        let context = CommandContext(deadline: deadline)
-        let questions = layout.groups.map { group in
-            Question(group.id, GroupRequest(.members, collection: .system))
-        }
-        var found: [GroupID] = []
-        for (question, result) in zip(questions, await caller.ask(questions, context)) {
-            guard case .success(let reply) = result else {
-                throw QueryError(.hostUnreachable, "group \(question.group.rawValue) does not say who its members are")
-            }
-            if MembersReply(reply.body).nodes.contains(node) { found.append(question.group) }
-        }
-        return found
+        try await layouts.groups(on: node, deadline: deadline)
     }
 
-    /// How far the leaders of these groups have applied their logs; a group whose leader does not answer is left out.
     public func appliedIndexes(of groups: [GroupID], deadline: UInt64) async -> [GroupID: UInt64] {
-        let context = CommandContext(deadline: deadline)
-        let questions = groups.map { Question($0, GroupRequest(.members, collection: .system)) }
-        var found: [GroupID: UInt64] = [:]
-        for case (let group, .success(let reply)) in zip(groups, await caller.ask(questions, context)) {
-            found[group] = MembersReply(reply.body).appliedIndex
-        }
-        return found
+        await layouts.appliedIndexes(of: groups, deadline: deadline)
     }
 
-    /// Forgets a node that holds no replica any more.
     public func removeNode(_ node: NodeID, deadline: UInt64) async throws(QueryError) -> ClusterLayout {
-        let held = try await groups(on: node, deadline: deadline)
-        guard held.isEmpty else {
-            let names = held.map { "\($0.rawValue)" }.joined(separator: ", ")
-            throw QueryError(
-                .illegalOperation,
-                "node \(node.rawValue) still holds replicas of the groups \(names); drain it, and wait until it is empty"
-            )
-        }
-        return try await changeLayout(.remove(node), deadline: deadline)
-    }
-
-    /// - Returns: false when somebody else was faster.
-    private func store(
-        _ next: ClusterLayout, over stored: ClusterLayout?, _ context: CommandContext
-    ) async throws(QueryError) -> Bool {
-        guard let stored else {
-            let reply = try await askCatalog(
-                .insert, CatalogCollections.layout, documents: [next.document], context)
-            guard let error = WriteReply(reply.body).firstError else { return true }
-            guard error.code == .duplicateKey else { throw error }
-            return false
-        }
-        let statement: Document = [
-            "q": ["_id": "layout", "version": .int64(Int64(stored.version))], "u": .document(next.document),
-        ]
-        let reply = try await askCatalog(
-            .update, CatalogCollections.layout, documents: [statement], context)
-        if let error = WriteReply(reply.body).firstError { throw error }
-        return try WriteReply(reply.body).matched() == 1
+        try await layouts.removeNode(node, deadline: deadline)
     }
 }

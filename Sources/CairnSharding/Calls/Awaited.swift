@@ -96,7 +96,7 @@ final class Answers: Sendable {
 
     /// Waits for all answers, or until the command is cancelled.
     ///
-    /// - Returns: the questions whose answers will not be waited for.
+    /// - Returns: the requests whose answers will not be waited for.
     func wait() async -> [Int] {
         if await complete.result(isInterruptible: isInterruptible) != nil { return [] }
         return state.withLock { state in
@@ -107,7 +107,7 @@ final class Answers: Sendable {
 
     var all: [Answer] {
         state.withLock { state in
-            state.slots.map { $0 ?? (.failure(.error(Router.interrupted)), NodeID(rawValue: 0)) }
+            state.slots.map { $0 ?? (.failure(.error(.interruption)), NodeID(rawValue: 0)) }
         }
     }
 }

@@ -1,7 +1,7 @@
 import CairnBSON
 import CairnQuery
 
-/// Gets a router's questions to the groups' leaders and their answers back.
+/// Gets a router's requests to the groups' leaders and their answers back.
 ///
 /// It finds leaders, repeats what is safe to repeat, and gives up at the deadline, so no command has to. It also
 /// numbers writes and their tries, which is what makes a repetition safe.
@@ -9,9 +9,10 @@ import CairnQuery
 /// - Note: not `Sendable`; it lives on its router's loop.
 final class GroupCaller {
     fileprivate let gateway: any GroupGateway
-    fileprivate let clock: any RouterClock
-    fileprivate let options: RouterOptions
-    fileprivate let random: () -> UInt64
+    let clock: any RouterClock
+    let options: RouterOptions
+    let random: () -> UInt64
+    private(set) var layout: ClusterLayout
     fileprivate var leaders: LeaderHints
     fileprivate var installations = Installations()
     private var sessions = SessionPool()
@@ -19,6 +20,8 @@ final class GroupCaller {
     private var attemptFloor: UInt64 = 0
     private var lastToken: UInt64
     var level = Level.first
+    /// Brings ``level`` up to date, for an owner that is not told when it rises.
+    var askForLevel: (() async -> Void)?
     /// The newest version that it has heard of.
     private(set) var time = Version(1)
     /// No version up to this one was too far ahead when the clock was last read.
@@ -32,6 +35,7 @@ final class GroupCaller {
         self.clock = clock
         self.options = options
         self.random = random
+        self.layout = layout
         leaders = LeaderHints(layout: layout)
         lastToken = random()
     }
@@ -42,6 +46,8 @@ final class GroupCaller {
     var ownNode: NodeID? { gateway.ownNode }
 
     func adopt(_ layout: ClusterLayout) {
+        guard layout.version > self.layout.version else { return }
+        self.layout = layout
         leaders.adopt(layout)
         gateway.adopt(layout)
     }
@@ -50,6 +56,9 @@ final class GroupCaller {
     func leader(of group: GroupID) -> NodeID? { gateway.leader(of: group) ?? leaders.node(leading: group) }
 
     // MARK: - Time
+
+    /// The version of the present moment, by the wall clock.
+    var wallVersion: Version { VersionClock.version(milliseconds: UInt64(clamping: clock.wallMilliseconds)) }
 
     /// Half of what groups allow, so that they take whatever a router passes on.
     private static let aheadMillisecondsMax = VersionClock().driftMillisecondsMax / 2
@@ -104,29 +113,24 @@ final class GroupCaller {
 
     // MARK: - Asking
 
-    /// Asks several groups at once and waits for all of them; results are in the order of the questions.
+    /// Asks several groups at once and waits for all of them; results are in the order of the requests.
     ///
     /// When the command is cancelled meanwhile, reads are not waited for: their results are error 11601, and the groups
     /// are told to end them. Writes are waited for, because what becomes of them is not for the router to say; except
-    /// for those that change many documents (``Question/endsWithCommand``).
-    func ask(_ questions: [Question], _ context: CommandContext) async -> [GroupResult] {
-        await gather(questions, context).map(\.result)
+    /// for those that change many documents (``GroupCall/endsWithCommand``).
+    func ask(_ calls: [GroupCall], _ context: CommandContext) async -> [GroupResult] {
+        await askNoting(calls, context).map(\.result)
     }
 
     /// As ``ask(_:_:)``, and says which node each answer came from.
-    func askNoting(_ questions: [Question], _ context: CommandContext) async -> [(result: GroupResult, node: NodeID)] {
-        await gather(questions, context)
-    }
+    func askNoting(_ calls: [GroupCall], _ context: CommandContext) async -> [(result: GroupResult, node: NodeID)] {
 
-    private func gather(
-        _ questions: [Question], _ context: CommandContext
-    ) async -> [(result: GroupResult, node: NodeID)] {
-        if let transaction = context.transaction { return await ask(questions, in: transaction, context) }
-        let answers = Answers(count: questions.count, isInterruptible: questions.allSatisfy(\.isInterruptible))
+        if let transaction = context.transaction { return await ask(calls, in: transaction, context) }
+        let answers = Answers(count: calls.count, isInterruptible: calls.allSatisfy(\.isInterruptible))
         var attempts: [Attempt] = []
-        attempts.reserveCapacity(questions.count)
-        for (index, question) in questions.enumerated() {
-            let attempt = Attempt(caller: self, question: question, deadline: context.deadline) { result, node in
+        attempts.reserveCapacity(calls.count)
+        for (index, call) in calls.enumerated() {
+            let attempt = Attempt(caller: self, call: call, deadline: context.deadline) { result, node in
                 answers.set(index, result, node)
             }
             attempts.append(attempt)
@@ -136,30 +140,30 @@ final class GroupCaller {
         for index in unanswered { attempts[index].abandon() }
         let all = answers.all
         if let time = context.operationTime {
-            for (answer, question) in zip(all, questions) { time.note(answer.result, to: question.request) }
+            for (answer, call) in zip(all, calls) { time.note(answer.result, to: call.request) }
         }
         return all
     }
 
     /// Asks one group and waits for its answer.
-    func ask(_ question: Question, _ context: CommandContext) async -> GroupResult {
-        if let transaction = context.transaction { return await ask([question], in: transaction, context)[0].result }
+    func ask(_ call: GroupCall, _ context: CommandContext) async -> GroupResult {
+        if let transaction = context.transaction { return await ask([call], in: transaction, context)[0].result }
         let awaited = Awaited<GroupResult>()
-        let attempt = Attempt(caller: self, question: question, deadline: context.deadline) { result, _ in
+        let attempt = Attempt(caller: self, call: call, deadline: context.deadline) { result, _ in
             awaited.set(result)
         }
         attempt.start()
-        if let result = await awaited.result(isInterruptible: question.isInterruptible) {
-            context.operationTime?.note(result, to: question.request)
+        if let result = await awaited.result(isInterruptible: call.isInterruptible) {
+            context.operationTime?.note(result, to: call.request)
             return result
         }
         attempt.abandon()
-        return .failure(.error(Router.interrupted))
+        return .failure(.error(.interruption))
     }
 
     /// Asks one group and calls back, perhaps before this returns.
-    func start(_ question: Question, _ context: CommandContext, completion: @escaping (GroupResult) -> Void) {
-        Attempt(caller: self, question: question, deadline: context.deadline) { result, _ in completion(result) }
+    func start(_ call: GroupCall, _ context: CommandContext, completion: @escaping (GroupResult) -> Void) {
+        Attempt(caller: self, call: call, deadline: context.deadline) { result, _ in completion(result) }
             .start()
     }
 
@@ -167,30 +171,49 @@ final class GroupCaller {
     ///
     /// - Returns: what ends it before its time, with ``interrupted``; nil when it has ended already.
     func startNoting(
-        _ question: Question, _ context: CommandContext, completion: @escaping (GroupResult, NodeID) -> Void
+        _ call: GroupCall, _ context: CommandContext, completion: @escaping (GroupResult, NodeID) -> Void
     ) -> (() -> Void)? {
-        let attempt = Attempt(caller: self, question: question, deadline: context.deadline, completion: completion)
+        let attempt = Attempt(caller: self, call: call, deadline: context.deadline, completion: completion)
         attempt.start()
         return attempt.isFinished ? nil : attempt.giveUp
     }
 
     /// Asks without waiting for the answer, for what is only a courtesy (closing cursors).
-    func tell(_ question: Question) {
+    func tell(_ call: GroupCall) {
         let deadline = clock.nanoseconds + options.commandNanoseconds
-        Attempt(caller: self, question: question, deadline: deadline) { _, _ in }.start()
+        Attempt(caller: self, call: call, deadline: deadline) { _, _ in }.start()
+    }
+
+    /// Puts requests that are for nodes, and not for groups, to all nodes but the router's own.
+    ///
+    /// - Parameter purpose: what they are to do, for messages.
+    /// - Throws: code 6 when one has not answered; the others have had all requests then.
+    func askOtherNodes(_ requests: [GroupRequest], to purpose: String) async throws(QueryError) {
+        var nodes = layout.nodes.filter { $0.id != ownNode && $0.state != .lost && !$0.isAwaited }.map(\.id)
+        guard !nodes.isEmpty else { return }
+        try await require(.safeguards, for: "requests to \(purpose) on other nodes")
+        var silent: [NodeID] = []
+        for request in requests {
+            let results = await ask(nodes.map { GroupCall(.meta, request, at: $0) }, ownStep)
+            silent += zip(nodes, results).filter { (try? $1.get()) == nil }.map(\.0)
+            nodes.removeAll(where: silent.contains)
+        }
+        guard !silent.isEmpty else { return }
+        let names = silent.map { "node \($0.rawValue)" }.joined(separator: ", ")
+        throw QueryError(.hostUnreachable, "no answer from \(names) when asked to \(purpose); all others have done it")
     }
 
     /// Tells a replica that nobody will ask for the rest of a cursor.
     func close(cursor: Int64, of group: GroupID, at node: NodeID) {
         let request = GroupRequest(.killCursors, collection: .system, body: KillCursorsBody(cursors: [cursor]).document)
-        tell(Question(group, request, at: node))
+        tell(GroupCall(group, request, at: node))
     }
 }
 
-/// The life of one question: which node to ask, what to do about a refusal, when to give up.
+/// The life of one request: which node to ask, what to do about a refusal, when to give up.
 private final class Attempt {
     private let caller: GroupCaller
-    private let question: Question
+    private let call: GroupCall
     private let deadline: UInt64
     private let completion: (GroupResult, NodeID) -> Void
     private var pause: UInt64
@@ -199,7 +222,7 @@ private final class Attempt {
     /// When the group first had no room for it.
     private var crowdedSince: UInt64?
     private var askedAt: UInt64 = 0
-    /// Descriptors sent on behalf of this question; a group that asks for more than a few is at odds with itself.
+    /// Descriptors sent on behalf of this request; a group that asks for more than a few is at odds with itself.
     private var installations = 0
     /// Whether it has waited for another's. Should that have failed, it sends its own, and hears the reason.
     private var hasWaitedForInstallation = false
@@ -222,22 +245,21 @@ private final class Attempt {
     /// With it the pauses of 16 MiB grow to about a second, in which a group writes less than it has waiting.
     private static let lingerNanosecondsPerByte: UInt64 = 50
 
-    init(caller: GroupCaller, question: Question, deadline: UInt64, completion: @escaping (GroupResult, NodeID) -> Void)
-    {
+    init(caller: GroupCaller, call: GroupCall, deadline: UInt64, completion: @escaping (GroupResult, NodeID) -> Void) {
         self.caller = caller
-        self.question = question
+        self.call = call
         self.deadline = deadline
         self.completion = completion
         pause = caller.options.retryPauseNanoseconds
     }
 
-    /// Has the group end what it does for this question, and asks nobody any more.
+    /// Has the group end what it does for this request, and asks nobody any more.
     func abandon() {
         isAbandoned = true
         guard let token else { return }
         caller.tell(
-            Question(
-                question.group,
+            GroupCall(
+                call.group,
                 GroupRequest(.interrupt, collection: .system, body: InterruptBody(token: token).document),
                 at: asked))
     }
@@ -246,13 +268,13 @@ private final class Attempt {
     func giveUp() {
         guard !isFinished, !isAbandoned else { return }
         abandon()
-        finish(.failure(.error(Router.interrupted)))
+        finish(.failure(.error(.interruption)))
     }
 
     func start() {
         guard !isAbandoned else { return }
-        let group = question.group
-        guard let node = question.node ?? caller.leader(of: group) else {
+        let group = call.group
+        guard let node = call.node ?? caller.leader(of: group) else {
             return finish(.failure(.error(QueryError(.shardNotFound, "there is no group \(group.rawValue)"))))
         }
         asked = node
@@ -260,15 +282,15 @@ private final class Attempt {
     }
 
     private func send(to node: NodeID) {
-        if question.isInterruptible, token == nil { token = caller.makeToken() }
+        if call.isInterruptible, token == nil { token = caller.makeToken() }
         let now = caller.clock.nanoseconds
         guard now < deadline else {
-            let reason = "the command ran out of time at its step '\(question.request.operation)'"
+            let reason = "the command ran out of time at its step '\(call.request.operation)'"
             return finish(refusals.isEmpty ? .failure(.unavailable(reason)) : unavailable(reason))
         }
         asked = node
         askedAt = now
-        var request = question.request
+        var request = call.request
         request.token = token
         if let repetition { request.body = repetition.marking(request.body) }
         request.time = caller.time
@@ -278,7 +300,7 @@ private final class Attempt {
             let milliseconds = (deadline - now) / 1_000_000
             request.budgetMilliseconds = UInt32(clamping: milliseconds - min(milliseconds / 10, 500) + 1)
         }
-        caller.gateway.call(request, to: question.group, at: node, deadline: deadline) { result in
+        caller.gateway.call(request, to: call.group, at: node, deadline: deadline) { result in
             self.receive(result, from: node)
         }
     }
@@ -292,28 +314,28 @@ private final class Attempt {
         if isAbandoned {
             // It was quicker than the request to end it. Nobody will ask for the rest.
             if case .success(let reply) = result, reply.openCursor != 0 {
-                caller.close(cursor: reply.openCursor, of: question.group, at: node)
+                caller.close(cursor: reply.openCursor, of: call.group, at: node)
             }
             return
         }
         if case .success(let reply) = result { caller.hear(reply.time) }
         // A read of several groups has other ways to go.
-        if case .failure(let failure) = result, failure.isCrowded, question.request.groups.isEmpty {
+        if case .failure(let failure) = result, failure.isCrowded, call.request.groups.isEmpty {
             return waitForRoom(result)
         }
-        if question.node != nil { return finish(result) }
+        if call.node != nil { return finish(result) }
         switch result {
         case .success:
-            caller.leaders.note(leader: node, of: question.group)
+            caller.leaders.note(leader: node, of: call.group)
             finish(result)
         case .failure(.notLeader(let hint)):
             notLeader(node, hint: hint)
         case .failure(.unavailable(let reason)):
             // The request may have been carried out. A cursor moves with each getMore, so that one cannot be repeated.
-            guard question.request.isRepeatable else { return finish(result) }
+            guard call.request.isRepeatable else { return finish(result) }
             noteUnknownOutcome()
             refusals[node] = reason
-            caller.leaders.doubt(node, of: question.group)
+            caller.leaders.doubt(node, of: call.group)
             again(unavailable(reason))
         case .failure(.needsDescriptor):
             install(at: node, result)
@@ -329,18 +351,18 @@ private final class Attempt {
         let since = crowdedSince ?? now
         guard now - since < Self.crowdedNanosecondsMax else { return finish(result) }
         (crowdedSince, patienceEnd) = (since, nil)
-        again(result, lingering: UInt64(question.request.encodedBytesMax) * Self.lingerNanosecondsPerByte)
+        again(result, lingering: UInt64(call.request.encodedBytesMax) * Self.lingerNanosecondsPerByte)
     }
 
     private func noteUnknownOutcome() {
-        let operation = question.request.operation
-        guard operation.isWrite, operation.isStatement, question.request.transaction == nil else { return }
+        let operation = call.request.operation
+        guard operation.isWrite, operation.isStatement, call.request.transaction == nil else { return }
         repetition?.number += 1
         if repetition == nil { repetition = Repetition(sender: caller.makeToken()) }
     }
 
     private func notLeader(_ node: NodeID, hint: NodeID?) {
-        let group = question.group
+        let group = call.group
         refusals[node] = hint.map { "takes node \($0.rawValue) for the leader" } ?? "knows of no leader"
         if let hint, hint != node, redirections < 3 {
             redirections += 1
@@ -355,7 +377,7 @@ private final class Attempt {
     private func unavailable(_ reason: String) -> GroupResult {
         let answers = refusals.sorted { $0.key < $1.key }.map { "node \($0.key.rawValue): \($0.value)" }
         return .failure(
-            .unavailable("\(reason) (asked for group \(question.group.rawValue): \(answers.joined(separator: "; ")))"))
+            .unavailable("\(reason) (asked for group \(call.group.rawValue): \(answers.joined(separator: "; ")))"))
     }
 
     /// Asks again after a pause, or ends with `result` when the time is up.
@@ -376,15 +398,15 @@ private final class Attempt {
     }
 
     private func install(at node: NodeID, _ result: GroupResult) {
-        guard let descriptor = question.descriptor, installations < 5 else { return finish(result) }
-        let group = question.group
+        guard let descriptor = call.descriptor, installations < 5 else { return finish(result) }
+        let group = call.group
         if !hasWaitedForInstallation, caller.installations.wait(for: descriptor, in: group, deadline: deadline, start) {
             hasWaitedForInstallation = true
             return
         }
         installations += 1
         let (request, isFirst) = caller.installations.begin(descriptor, in: group, deadline: deadline)
-        Attempt(caller: caller, question: Question(group, request), deadline: deadline) { [self] answer, _ in
+        Attempt(caller: caller, call: GroupCall(group, request), deadline: deadline) { [self] answer, _ in
             let waiting = isFirst ? caller.installations.end(descriptor, in: group) : []
             switch answer {
             case .success: start()

@@ -3,7 +3,7 @@ import CairnQuery
 extension QueryError {
     /// The catalog has changed under a round of work, or another try of the same write came in between.
     ///
-    /// ``Router/repeatingWhileStale(_:_:)`` catches it and decides what becomes of the command.
+    /// ``GroupCaller/repeatingWhileStale(_:_:)`` catches it and decides what becomes of the command.
     static let stale = QueryError(.staleShardVersion, "the collection was changed while the command ran")
 
     var isStale: Bool { code == .staleShardVersion }

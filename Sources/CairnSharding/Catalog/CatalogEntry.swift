@@ -54,10 +54,10 @@ struct CatalogEntry {
         let stored = state == .dropping ? descriptor.withoutDefinitions : descriptor
         var builder = DocumentBuilder(capacity: stored.definitionBytes + 2_048)
         builder.append("_id", .int64(Int64(descriptor.id.rawValue)))
-        builder.append("ns", .string(BSONString(name)))
-        builder.append("db", .string(BSONString(descriptor.database)))
+        builder.append("ns", .text(name))
+        builder.append("db", .text(descriptor.database))
         builder.append("epoch", .int64(Int64(bitPattern: descriptor.epoch)))
-        builder.append("state", .string(BSONString(state.rawValue)))
+        builder.append("state", .text(state.rawValue))
         builder.append("since", .date(milliseconds: since))
         builder.append("descriptor", .document(stored.document))
         if !restore.isEmpty {

@@ -4,21 +4,21 @@ import CairnQuery
 /// Says every other second that this router still is at work on entries of the catalog.
 ///
 /// An entry in the middle of a change that nobody speaks for belongs to a router that is gone: whoever meets it undoes
-/// the change (``Router/resumeCatalogWork()``). A renewal names epoch and state, so that a late one does nothing.
-final class CatalogLease {
+/// the change (``CatalogUpkeep``). A renewal names epoch and state, so that a late one does nothing.
+final class CatalogLease: RouterPart {
     private static let renewalNanoseconds: UInt64 = 2_000_000_000
     /// A renewal rewrites its entries. With longer ones than this, the next must not queue up behind it.
     private static let shortBytesMax = 256 << 10
 
-    private let router: Router
+    let caller: GroupCaller
     private var entries: [CatalogEntry] = []
     private var isEnded = false
     private var renewalsUnderWay = 0
     /// Whether a renewal was due, and was left out for the one under way.
     private var isOverdue = false
 
-    init(_ router: Router) {
-        self.router = router
+    init(_ caller: GroupCaller) {
+        self.caller = caller
         scheduleRenewal()
     }
 
@@ -31,7 +31,7 @@ final class CatalogLease {
     func end() { isEnded = true }
 
     private func scheduleRenewal() {
-        router.clock.schedule(afterNanoseconds: Self.renewalNanoseconds) { [weak self] in
+        clock.schedule(afterNanoseconds: Self.renewalNanoseconds) { [weak self] in
             guard let self, !isEnded else { return }
             isOverdue = renewalsUnderWay > 0 && entries.contains { $0.descriptor.definitionBytes > Self.shortBytesMax }
             if !isOverdue { renew() }
@@ -40,16 +40,16 @@ final class CatalogLease {
     }
 
     private func renew() {
-        let change: Document = ["$set": ["since": .date(milliseconds: router.clock.wallMilliseconds)]]
+        let change: Document = ["$set": ["since": .date(milliseconds: clock.wallMilliseconds)]]
         let statements = entries.map { entry -> Document in
-            ["q": .document(Router.filter(for: entry.descriptor, entry.state)), "u": .document(change)]
+            ["q": .document(CatalogStore.filter(for: entry.descriptor, entry.state)), "u": .document(change)]
         }
         let catalog = CatalogCollections.collections
         let request = GroupRequest(.update, collection: catalog.id, epoch: catalog.epoch, documents: statements)
-        var context = router.ownStep
-        context.deadline = router.clock.nanoseconds + 2 * Self.renewalNanoseconds
+        var context = caller.ownStep
+        context.deadline = clock.nanoseconds + 2 * Self.renewalNanoseconds
         renewalsUnderWay += 1
-        router.caller.start(Question(.meta, request, catalog), context) { [weak self] result in
+        caller.start(GroupCall(.meta, request, catalog), context) { [weak self] result in
             guard let self else { return }
             renewalsUnderWay -= 1
             if case .failure = result, exchange(&isOverdue, with: false), !isEnded { renew() }
@@ -74,13 +74,5 @@ struct CatalogLeaseWatch {
         if seen.count >= Self.countMax { seen = [:] }
         seen[id] = (epoch, entry.since, now)
         return 0
-    }
-}
-
-extension Router {
-    /// Whether nobody speaks any more for a collection that is being copied or filled.
-    func isAbandoned(_ entry: CatalogEntry) -> Bool {
-        let patience = entry.state == .filling ? Self.abandonedCopyAfterMilliseconds : Self.abandonedAfterMilliseconds
-        return leases.silence(of: entry, now: clock.nanoseconds) > patience
     }
 }

@@ -44,11 +44,9 @@ struct CatalogSelection {
     }
 }
 
-extension Router {
+extension CatalogStore {
     /// Entries in the order of their names, as they were at one moment unless reading outlasts the groups' history.
-    func catalogEntries(
-        _ selection: CatalogSelection, _ context: CommandContext
-    ) async throws(QueryError) -> [CatalogEntry] {
+    func entries(_ selection: CatalogSelection, _ context: CommandContext) async throws(QueryError) -> [CatalogEntry] {
         var entries: [CatalogEntry] = []
         var last: Value?
         var version: Version?
@@ -57,17 +55,17 @@ extension Router {
             let reply: GroupReply
             do throws(QueryError) {
                 let page = selection.page(after: last).document
-                reply = try await askCatalog(.find, CatalogCollections.collections, body: page, at: version, context)
+                reply = try await ask(.find, CatalogCollections.collections, body: page, at: version, context)
             } catch  where error.code == .snapshotTooOld && version != nil {
                 version = nil
                 continue
             }
             guard let name = reply.documents.last?["ns"] else { return entries }
             (last, version) = (name, CursorReply(reply.body).version)
-            var turnBegan = clock.nanoseconds
+            var sliceBegan = clock.nanoseconds
             for document in reply.documents {
                 entries.append(try CatalogEntry(document))
-                if entries.count & 31 == 0 { try await makeWay(since: &turnBegan) }
+                if entries.count & 31 == 0 { try await work.yield(since: &sliceBegan) }
             }
         }
     }

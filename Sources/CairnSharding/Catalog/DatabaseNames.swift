@@ -4,7 +4,7 @@ import CairnQuery
 // No two databases have names that differ in case only. A database exists while it has a collection, so the router
 // that gives it its first one reserves the spelling meanwhile, in `CatalogCollections.names`:
 // `{_id: name in lower case, spelling, until}`.
-extension Router {
+extension CatalogStore {
     /// Longer than a transaction lasts, whose collections get into the catalog with its commit.
     private static let reservationMilliseconds: Int64 = 120_000
 
@@ -20,13 +20,13 @@ extension Router {
         try await reserve(name, as: key, context)
         let release: Document = ["q": ["_id": key, "spelling": .text(name)], "limit": 1]
         if let other = try await database(matching: Self.otherSpellings(of: name), context) {
-            _ = try? await askCatalog(.delete, CatalogCollections.names, documents: [release], context)
+            _ = try? await ask(.delete, CatalogCollections.names, documents: [release], context)
             throw Self.differsInCase(name, from: "already have: [\(other)]")
         }
         // After an error the entry may still be on its way, so the reservation is left to expire.
         let result = try await enter()
         if context.clientsTransaction == nil {
-            _ = try? await askCatalog(.delete, CatalogCollections.names, documents: [release], context)
+            _ = try? await ask(.delete, CatalogCollections.names, documents: [release], context)
         }
         return result
     }
@@ -38,16 +38,15 @@ extension Router {
             "spelling": .text(name), "until": .date(milliseconds: now + Self.reservationMilliseconds),
         ]
         let statement: Document = ["q": ["_id": key, "$or": isFree], "u": ["$set": reservation], "upsert": true]
-        let reply = try await askCatalog(.update, CatalogCollections.names, documents: [statement], context)
-        guard let error = WriteReply(reply.body).firstError else { return }
-        throw error.code == .duplicateKey ? Self.differsInCase(name, from: "(it is being made just now)") : error
+        if try await attempt(.update, CatalogCollections.names, statement, context) { return }
+        throw Self.differsInCase(name, from: "(it is being made just now)")
     }
 
     private func database(matching patterns: [String], _ context: CommandContext) async throws(QueryError) -> String? {
         let values = patterns.map { Value.regex(RegularExpression(pattern: BSONString($0), options: "")) }
         var body = FindBody(filter: ["ns": ["$in": .array(BSONArray(values))]], projection: ["db": 1], first: 1)
         body.hint = "ns_1"
-        let reply = try await askCatalog(.find, CatalogCollections.collections, body: body.document, context)
+        let reply = try await ask(.find, CatalogCollections.collections, body: body.document, context)
         return reply.documents.first?["db"]?.stringValue
     }
 

@@ -17,9 +17,7 @@ struct ViewDefinition {
         guard let source = try descriptor.options.string("viewOn") else { return nil }
         self.source = source
         pipeline = try descriptor.options.list("pipeline")?.documents(of: "pipeline") ?? []
-        collation = try descriptor.options.nested("collation").flatMap { (given) throws(QueryError) in
-            try Collation.parse(given)
-        }
+        collation = try Collation.parse(given: descriptor.options.nested("collation"))
     }
 
     /// Checks what a client gives.
@@ -56,7 +54,7 @@ struct ViewDefinition {
     /// The options of the view's descriptor.
     var options: Document {
         var options: Document = [
-            "viewOn": .string(BSONString(source)), "pipeline": .array(BSONArray(pipeline.map { .document($0) })),
+            "viewOn": .text(source), "pipeline": .array(BSONArray(pipeline.map { .document($0) })),
         ]
         if let collation { options.set("collation", .document(collation.document)) }
         return options
@@ -66,6 +64,20 @@ struct ViewDefinition {
 extension CollectionDescriptor {
     /// Whether it is of a view, which has no documents of its own.
     var isView: Bool { options["viewOn"] != nil }
+
+    func refuseView() throws(QueryError) {
+        if isView { throw .isView(namespace) }
+    }
+}
+
+extension QueryError {
+    static func noCollection(_ namespace: Namespace) -> QueryError {
+        QueryError(.namespaceNotFound, "ns does not exist: \(namespace)")
+    }
+
+    static func isView(_ name: String) -> QueryError {
+        QueryError(.commandNotSupportedOnView, "Namespace \(name) is a view, not a collection")
+    }
 }
 
 /// A view, followed down to the collection that it reads first.
@@ -90,43 +102,5 @@ struct ResolvedView {
     func checkCollation(_ given: Document?) throws(QueryError) {
         guard let given, try Collation.parse(given) != Collation.parse(collation) else { return }
         throw QueryError(.optionNotSupportedOnView, "Cannot override a view's default collation: \(namespace)")
-    }
-}
-
-extension Router {
-    /// The view of that name; nil when it is a collection's, or nobody's.
-    ///
-    /// What the router remembers as a collection may be a view by now: then ``collection(_:fresh:_:)`` finds out.
-    func view(_ namespace: Namespace, _ context: CommandContext) async throws(QueryError) -> ResolvedView? {
-        if namespace.collection == ResolvedView.systemViews {
-            return ResolvedView(namespace, on: namespace, pipeline: [], collation: nil)
-        }
-        if shardMap[namespace] != nil { return nil }
-        var collection = namespace
-        var pipeline: [Document] = []
-        var collation: Collation?
-        for depth in 0...ViewGraph.depthMax {
-            let descriptor = try await catalogued(collection, context)
-            guard let descriptor, let definition = try ViewDefinition(descriptor) else {
-                if depth == 0 { return nil }
-                return ResolvedView(namespace, on: collection, pipeline: pipeline, collation: collation)
-            }
-            if depth == 0 { collation = definition.collation }
-            pipeline = definition.pipeline + pipeline
-            collection = Namespace(trusted: namespace.database, definition.source)
-        }
-        throw QueryError(
-            .viewDepthLimitExceeded,
-            "View depth too deep or view cycle detected. Max depth: \(ViewGraph.depthMax)")
-    }
-
-    /// The documents of `system.views`.
-    func viewDocuments(of database: String, _ context: CommandContext) async throws(QueryError) -> [Document] {
-        var documents: [Document] = []
-        for entry in try await catalogEntries(.views(in: database), context) where entry.state == .ready {
-            let options = entry.descriptor.options
-            documents.append(options.prepending("_id", .string(BSONString(entry.descriptor.namespace))))
-        }
-        return documents.sorted { Value.compare($0["_id"]!, $1["_id"]!) < 0 }
     }
 }

@@ -16,7 +16,7 @@ public struct ClientCommand: Sendable {
     public var session: SessionStamp?
     /// The documents of an insert that cannot be read, by their places, in which empty ones stand.
     public var unreadable: [Int: QueryError] = [:]
-    /// The stamp of an earlier try whose client numbered nothing; see ``Router/SingleOutcome/startOver(_:)``.
+    /// The stamp of an earlier try whose client numbered nothing; see ``FastPathOutcome/startOver(_:)``.
     var routersStamp: SessionStamp?
     /// When to give up, by ``RouterClock/nanoseconds``; nil means the router's usual time from now.
     public var deadline: UInt64?
@@ -90,6 +90,26 @@ public struct ClientCommand: Sendable {
         self.init(
             declaration, name: first.name.string, database: database, body: body, sequences: sequences,
             session: try ClientCommand.session(in: body))
+    }
+
+    /// The collection that it names in its first field.
+    func namespace() throws(QueryError) -> Namespace { try reach(Namespace(database: database, collection: ownName())) }
+
+    /// The same for a command whose first field is `database.collection`.
+    func fullNamespace() throws(QueryError) -> Namespace { try reach(Namespace(parsing: ownName())) }
+
+    private func ownName() throws(QueryError) -> String {
+        guard let name = try body.string(name) else {
+            throw QueryError(.invalidNamespace, "collection name has invalid type")
+        }
+        return name
+    }
+
+    /// The documents of an array of the body, or of the sequence that stands for it.
+    func documents(in field: String) throws(QueryError) -> [Document] {
+        if let sequence = sequences.first(where: { $0.name == field }) { return sequence.documents }
+        guard let list = try body.list(field) else { throw .missing("\(name).\(field)") }
+        return try list.documents(of: field)
     }
 
     /// The session as its client calls it.

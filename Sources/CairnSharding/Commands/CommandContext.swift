@@ -54,11 +54,33 @@ struct CommandContext: Sendable {
 
     /// - Throws: code 11601 when the command was killed or its client is gone.
     func checkInterruption() throws(QueryError) {
-        if Task.isCancelled { throw Router.interrupted }
+        if Task.isCancelled { throw .interruption }
     }
 }
 
-extension Router {
+extension GroupCaller {
+    /// The context of a client's command that is about to begin.
+    func context(
+        of command: ClientCommand, _ specification: CommandSpecification
+    ) throws(QueryError) -> CommandContext {
+        let deadline = if let given = command.deadline { given } else { try deadline(of: command, specification) }
+        let isLimited = command.body["maxTimeMS"]?.isTruthy == true
+        return CommandContext(
+            deadline: deadline, limit: isLimited ? deadline : nil, session: command.session, account: command.account)
+    }
+
+    /// When to give up a command that is about to begin.
+    private func deadline(of command: ClientCommand, _ specification: CommandSpecification) throws(QueryError) -> UInt64
+    {
+        let now = clock.nanoseconds
+        if let limit = try command.body.count("maxTimeMS"), limit > 0, specification.timeLimit != .awaitsData {
+            return now &+ UInt64(limit) &* 1_000_000
+        }
+        guard specification.timeLimit == .usual else { return .max }
+        return now + options.commandNanoseconds + UInt64(command.statementCount) * options.statementNanoseconds
+            + UInt64(command.byteCount) * options.byteNanoseconds
+    }
+
     /// For one step of the router's own work: it has a command's usual time from now.
     var ownStep: CommandContext { CommandContext(deadline: clock.nanoseconds + options.commandNanoseconds) }
 

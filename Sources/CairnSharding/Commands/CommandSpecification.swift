@@ -80,7 +80,7 @@ package struct CommandSpecification: Sendable {
     package let access: Access
     package let traits: Traits
     package let timeLimit: TimeLimit
-    /// The field with its statements, of which it may have ``Router/statementsMax``.
+    /// The field with its statements, of which it may have ``WriteCommand/statementsMax``.
     package let statementsField: String?
     package let kind: Kind
     package let tally: Tally

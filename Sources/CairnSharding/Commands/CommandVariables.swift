@@ -5,9 +5,12 @@ import Glibc
 
 /// The `let` of commands, whose expressions depend on no document: they are evaluated here, once, and groups are sent
 /// values.
-extension Router {
-    func variables(of command: ClientCommand) async throws(QueryError) -> Document? {
-        let time = command.namesClusterTime ? try await clusterTime(command.context) : nil
+struct CommandVariables {
+    let work: Offloader
+    let snapshots: Snapshots
+
+    func evaluate(_ command: ClientCommand) async throws(QueryError) -> Document? {
+        let time = command.namesClusterTime ? try await snapshots.clusterTime(command.context) : nil
         var given = try await values(of: try command.body.nested("let"), at: time, command.context)
         if let time { given = Self.adding(time, to: given) }
         return command.namesUserRoles ? Self.adding(rolesOf: command.account, to: given) : given
@@ -19,17 +22,6 @@ extension Router {
         return (variables ?? Document()).removing(userRoles).appending(userRoles, account.rolesVariable)
     }
 
-    /// `$$CLUSTER_TIME`: at or after all that any group has acknowledged.
-    func clusterTime(_ context: CommandContext) async throws(QueryError) -> Timestamp {
-        let acknowledged = try await barrier.pass(context).versions
-        let silent = layout.groups.map(\.id).filter { acknowledged[$0] == nil }.map { ($0, CollectionID.system) }
-        let promised = try await caller.highestPromise(of: silent, context.timeAlone)
-        let now = VersionClock.version(milliseconds: UInt64(clamping: clock.wallMilliseconds))
-        let version = max(acknowledged.values.max() ?? .zero, promised, time, now)
-        caller.hear(version)
-        return Timestamp(version)
-    }
-
     static func adding(_ time: Timestamp, to variables: Document?) -> Document {
         (variables ?? Document()).removing(clusterTimeName).appending(clusterTimeName, .timestamp(time))
     }
@@ -38,21 +30,21 @@ extension Router {
 
     /// Each group lists them on its loop, for each share of a write.
     private static let variablesMax = 10_000
-    fileprivate static let userRoles = "USER_ROLES"
+    private static let userRoles = "USER_ROLES"
 
     private func values(
         of variables: Document?, at time: Timestamp?, _ context: CommandContext
     ) async throws(QueryError) -> Document? {
         guard let variables else { return nil }
-        let environment = QueryContext(nowMilliseconds: clock.wallMilliseconds, clusterTime: time)
-        return try await hereOrApart(reading: variables.byteCount, context) { () throws(QueryError) in
-            guard variables.count <= Router.variablesMax else {
+        let environment = QueryContext(nowMilliseconds: work.clock.wallMilliseconds, clusterTime: time)
+        return try await work.offloadIfLong(reading: variables.byteCount, context) { () throws(QueryError) in
+            guard variables.count <= Self.variablesMax else {
                 throw QueryError(
-                    .badValue, "'let' may have \(Router.variablesMax) variables; put more values into an array")
+                    .badValue, "'let' may have \(Self.variablesMax) variables; put more values into an array")
             }
             var builder = DocumentBuilder()
             // A view may filter by the user's roles, so no client may say what they are.
-            for variable in variables where variable.name != Router.userRoles {
+            for variable in variables where variable.name != Self.userRoles {
                 let value = try Expression(parsing: variable.value, context: environment).evaluate(Document())
                 builder.append(variable.name, value ?? .null)
                 guard builder.byteCount <= Update.documentBytesMax else {

@@ -5,30 +5,42 @@ import CairnQuery
 extension Document {
     func string(_ name: String) throws(QueryError) -> String? {
         guard let value = self[name] else { return nil }
-        guard case .string(let string) = value else { throw wrongType(name, value, "string") }
+        guard case .string(let string) = value else { throw .wrongType(name, value, "string") }
         return string.string
     }
 
+    func nested(_ name: String) throws(QueryError) -> Document? { try self[name].nested(name) }
+
+    /// The `collation` of a command or statement; an empty one is none.
+    func givenCollation() throws(QueryError) -> Document? { try nested("collation")?.unlessEmpty }
+
+    var unlessEmpty: Document? { isEmpty ? nil : self }
+
+    func list(_ name: String) throws(QueryError) -> BSONArray? { try self[name].list(name) }
+
+    func integer(_ name: String) throws(QueryError) -> Int64? { try self[name].integer(name) }
+
+    func count(_ name: String) throws(QueryError) -> Int64? { try self[name].count(name) }
+
+    func flag(_ name: String) -> Bool? { self[name].flag }
+}
+
+/// The same for a field that a parser has found by itself.
+extension Optional<Value> {
     func nested(_ name: String) throws(QueryError) -> Document? {
-        guard let value = self[name], value != .null else { return nil }
-        guard case .document(let document) = value else { throw wrongType(name, value, "object") }
+        guard let value = self, value != .null else { return nil }
+        guard case .document(let document) = value else { throw .wrongType(name, value, "object") }
         return document
     }
 
-    /// The `collation` of a command or statement; an empty one is none.
-    func givenCollation() throws(QueryError) -> Document? {
-        guard let given = try nested("collation"), !given.isEmpty else { return nil }
-        return given
-    }
-
     func list(_ name: String) throws(QueryError) -> BSONArray? {
-        guard let value = self[name], value != .null else { return nil }
-        guard case .array(let array) = value else { throw wrongType(name, value, "array") }
+        guard let value = self, value != .null else { return nil }
+        guard case .array(let array) = value else { throw .wrongType(name, value, "array") }
         return array
     }
 
     func integer(_ name: String) throws(QueryError) -> Int64? {
-        guard let value = self[name], value != .null else { return nil }
+        guard let value = self, value != .null else { return nil }
         switch value {
         case .int32(let number): return Int64(number)
         case .int64(let number): return number
@@ -39,9 +51,9 @@ extension Document {
             if number <= -9.2e18 { return .min }
             return Int64(number)
         case .decimal128:
-            guard let whole = value.asInt64Exactly else { throw wrongType(name, value, "long") }
+            guard let whole = value.asInt64Exactly else { throw .wrongType(name, value, "long") }
             return whole
-        default: throw wrongType(name, value, "number")
+        default: throw .wrongType(name, value, "number")
         }
     }
 
@@ -55,20 +67,14 @@ extension Document {
     }
 
     /// Whether a flag is set; numbers count as in MongoDB, 0 for false.
-    func flag(_ name: String) -> Bool? {
-        switch self[name] {
+    var flag: Bool? {
+        switch self {
         case .bool(let flag): flag
         case .int32(let number): number != 0
         case .int64(let number): number != 0
         case .double(let number): number != 0
         default: nil
         }
-    }
-
-    private func wrongType(_ name: String, _ value: Value, _ expected: String) -> QueryError {
-        QueryError(
-            .typeMismatch,
-            "BSON field '\(name)' is the wrong type '\(value.type.alias)', expected type '\(expected)'")
     }
 }
 
@@ -86,5 +92,24 @@ extension BSONArray {
             documents.append(document)
         }
         return documents
+    }
+}
+
+extension QueryError {
+    static func missing(_ field: String) -> QueryError {
+        QueryError(.missingRequiredField, "BSON field '\(field)' is missing but a required field")
+    }
+
+    static func wrongType(_ field: String, _ value: Value, _ expected: String) -> QueryError {
+        QueryError(
+            .typeMismatch, "BSON field '\(field)' is the wrong type '\(value.type.alias)', expected type '\(expected)'")
+    }
+}
+
+extension Collation {
+    /// Nil without a document, as for `simple`.
+    static func parse(given: Document?) throws(QueryError) -> Collation? {
+        guard let given else { return nil }
+        return try parse(given)
     }
 }

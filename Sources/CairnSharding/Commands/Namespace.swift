@@ -25,6 +25,8 @@ public struct Namespace: Hashable, Sendable, CustomStringConvertible {
         self.collection = collection
     }
 
+    init(_ descriptor: CollectionDescriptor) { self.init(trusted: descriptor.database, descriptor.name) }
+
     /// Splits a full name at its first dot.
     init(parsing fullName: String) throws(QueryError) {
         let names = fullName.splitAtDots(maxSplits: 1)
@@ -48,6 +50,16 @@ public struct Namespace: Hashable, Sendable, CustomStringConvertible {
     package static func check(database: String) throws(QueryError) {
         guard !database.isEmpty, database.utf8.count < 64, !database.utf8.contains(where: forbidden.contains) else {
             throw QueryError(.invalidNamespace, "Invalid database name: '\(database)'")
+        }
+    }
+
+    /// The catalog is changed by commands about collections, never by hand.
+    func checkWritable() throws(QueryError) {
+        if database == "config" {
+            throw QueryError(.unauthorized, "database 'config' holds the catalog and is changed by Cairn alone")
+        }
+        if collection == ResolvedView.systemViews {
+            throw QueryError(.invalidNamespace, "cannot write to '\(self)', which shows the views of its database")
         }
     }
 

@@ -1,20 +1,19 @@
 import CairnBSON
 import CairnQuery
 
-extension Router {
+/// The shapes in which clients are answered.
+enum Reply {
     /// `ok: 0` with what went wrong, as drivers expect it.
     ///
     /// - Parameter retryable: whether a driver may send the write again; it then carries the label that drivers look
     ///   for.
-    public static func errorReply(_ error: QueryError, retryable: Bool = false) -> Document {
+    static func error(_ error: QueryError, retryable: Bool = false) -> Document {
         var builder = DocumentBuilder()
         builder.append("ok", .double(0))
-        builder.append("errmsg", .string(BSONString(error.message)))
+        builder.append("errmsg", .text(error.message))
         builder.append("code", .int32(error.code.rawValue))
-        builder.append("codeName", .string(BSONString(error.code.codeName)))
-        if let details = error.details {
-            for element in details { builder.append(element: element) }
-        }
+        builder.append("codeName", .text(error.code.codeName))
+        if let details = error.details { builder.append(elementsOf: details) }
         if retryable { builder.append("errorLabels", .array(["RetryableWriteError"])) }
         return builder.finish()
     }
@@ -22,27 +21,15 @@ extension Router {
     /// What a client is told when its command has ended with an error.
     ///
     /// - Parameter isRetryable: false where the command's number is that of a transaction.
-    static func reply(to command: ClientCommand, failingWith error: QueryError, isRetryable: Bool = true) -> Document {
+    static func error(_ error: QueryError, of command: ClientCommand, isRetryable: Bool = true) -> Document {
         if error.code == .hostUnreachable, command.body["maxTimeMS"]?.isTruthy == true,
             command.declaration?.specification.timeLimit != .awaitsData
         {
-            return errorReply(QueryError(.maxTimeMSExpired, "operation exceeded time limit: \(error.message)"))
+            return Reply.error(QueryError(.maxTimeMSExpired, "operation exceeded time limit: \(error.message)"))
         }
-        return errorReply(error, retryable: isRetryable && command.session != nil && isWorthDriversRetry(error))
-    }
-
-    /// Whether an error says that the cluster, not the request, was at fault, so that a numbered write may be sent
-    /// again.
-    static func isRetryable(_ error: QueryError) -> Bool {
-        switch error.code {
-        case .hostUnreachable, .networkTimeout, .shutdownInProgress, .primarySteppedDown, .notWritablePrimary: true
-        default: false
-        }
-    }
-
-    /// `HostUnreachable` ends the router's own retries. A driver that began anew would double its client's wait.
-    static func isWorthDriversRetry(_ error: QueryError) -> Bool {
-        error.code != .hostUnreachable && isRetryable(error)
+        // `HostUnreachable` ends the router's own retries. A driver that began anew would double its client's wait.
+        let isWorthRetry = error.isRetryable && error.code != .hostUnreachable
+        return Reply.error(error, retryable: isRetryable && command.session != nil && isWorthRetry)
     }
 
     /// A `writeErrors` element for one statement.
@@ -50,10 +37,8 @@ extension Router {
         var builder = DocumentBuilder()
         builder.append("index", .int32(Int32(index)))
         builder.append("code", .int32(error.code.rawValue))
-        if let details = error.details {
-            for element in details { builder.append(element: element) }
-        }
-        builder.append("errmsg", .string(BSONString(error.message)))
+        if let details = error.details { builder.append(elementsOf: details) }
+        builder.append("errmsg", .text(error.message))
         return builder.finish()
     }
 
@@ -68,7 +53,7 @@ extension Router {
     /// A cursor's first or next batch.
     ///
     /// - Parameter token: from where a change stream can go on after it.
-    static func cursorReply(
+    static func cursor(
         id: Int64, namespace: String, batch: [Document], isFirst: Bool, token: Document? = nil
     ) -> Document {
         var builder = DocumentBuilder(capacity: batch.reduce(256) { $0 + $1.byteCount + 8 })
@@ -89,4 +74,17 @@ extension Router {
     }
 
     static let done: Document = ["ok": 1.0]
+}
+
+extension QueryError {
+    static let interruption = QueryError(.interrupted, "operation was interrupted")
+
+    /// Whether an error says that the cluster, not the request, was at fault, so that a numbered write may be sent
+    /// again.
+    var isRetryable: Bool {
+        switch code {
+        case .hostUnreachable, .networkTimeout, .shutdownInProgress, .primarySteppedDown, .notWritablePrimary: true
+        default: false
+        }
+    }
 }

@@ -3,21 +3,21 @@ import CairnQuery
 
 /// A command that the groups' data or the catalog answers: what is known about it, and what carries it out.
 package final class RoutedCommand: Sendable {
-    /// Which of the ways without a task the simple cases of a command take; see `SingleCommand.swift`.
-    enum ShortWay {
+    /// The commands that have a fast path; see ``FastPathOutcome``.
+    enum FastPath {
         case insert, update, find, aggregate
     }
 
     package let specification: CommandSpecification
-    let shortWay: ShortWay?
+    let fastPath: FastPath?
     let run: @Sendable (Router, ClientCommand) async throws(QueryError) -> Document
 
     init(
-        _ specification: CommandSpecification, shortWay: ShortWay? = nil,
+        _ specification: CommandSpecification, fastPath: FastPath? = nil,
         run: @escaping @Sendable (Router, ClientCommand) async throws(QueryError) -> Document
     ) {
         self.specification = specification
-        self.shortWay = shortWay
+        self.fastPath = fastPath
         self.run = run
     }
 

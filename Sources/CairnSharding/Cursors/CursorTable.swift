@@ -8,7 +8,7 @@ import CairnQuery
 /// ``sessionNanoseconds`` after its last use, whatever that was. Any other is closed once nobody has asked for it for a
 /// while, unless its client said `noCursorTimeout`. That is MongoDB's rule; its source is the manual, "Cursor
 /// Behaviors".
-struct CursorTable {
+final class CursorTable {
     /// How long a session lives on after its last use.
     static let sessionNanoseconds: UInt64 = 30 * 60 * 1_000_000_000
     /// Bytes of a command that are kept to be shown; of a longer one the beginning.
@@ -72,12 +72,12 @@ struct CursorTable {
     /// The place of the loop that gave out an id.
     static func place(of id: Int64) -> Int { Int(id & placeBits) }
 
-    mutating func insert(_ cursor: RouterCursor) {
+    func insert(_ cursor: RouterCursor) {
         cursors[cursor.id] = Holding(cursor: cursor)
         unclaimed.insert(cursor.id)
     }
 
-    mutating func remove(_ id: Int64) -> RouterCursor? {
+    func remove(_ id: Int64) -> RouterCursor? {
         guard let holding = cursors.removeValue(forKey: id) else { return nil }
         unclaimed.remove(id)
         queryBytes -= holding.queryBytes
@@ -94,7 +94,7 @@ struct CursorTable {
     var hasUnclaimed: Bool { !unclaimed.isEmpty }
 
     /// Takes in that `reply` gave a cursor to the client that sent `command`.
-    mutating func claim(_ reply: Document, of request: ClientCommand, now: UInt64, wallMilliseconds: Int64) {
+    func claim(_ reply: Document, of request: ClientCommand, now: UInt64, wallMilliseconds: Int64) {
         let command = request.body
         guard let cursor = reply["cursor"]?.asDocument, let id = cursor["id"]?.int64Exactly,
             unclaimed.remove(id) != nil
@@ -136,14 +136,14 @@ struct CursorTable {
     }
 
     /// Takes in that a cursor gave out a batch.
-    mutating func noteBatch(of id: Int64, documents: Int, wallMilliseconds: Int64) {
+    func noteBatch(of id: Int64, documents: Int, wallMilliseconds: Int64) {
         cursors[id]?.batches += 1
         cursors[id]?.documents += Int64(documents)
         cursors[id]?.usedAtMilliseconds = wallMilliseconds
     }
 
     /// Takes in that a session was used, for whatever it was.
-    mutating func noteUse(of session: Binary, now: @autoclosure () -> UInt64) {
+    func noteUse(of session: Binary, now: @autoclosure () -> UInt64) {
         if !sessions.isEmpty { sessions[session]?.usedAt = now() }
     }
 
@@ -158,14 +158,14 @@ struct CursorTable {
 
     /// Takes out those that have rested longest, so that cursors which nobody closes do not keep others from having
     /// any.
-    mutating func removeForgotten(now: UInt64, count: Int) -> [RouterCursor] {
+    func removeForgotten(now: UInt64, count: Int) -> [RouterCursor] {
         guard now >= nextSearch else { return [] }
         nextSearch = now + Self.nanosecondsBetweenSearches
         return resting(now: now) { _ in true }.prefix(count).compactMap { remove($0.id) }
     }
 
     /// The same among those that keep long queries, until the rest of these have no more than so many bytes.
-    mutating func removeForgotten(now: UInt64, queryBytesMax: Int) -> [RouterCursor] {
+    func removeForgotten(now: UInt64, queryBytesMax: Int) -> [RouterCursor] {
         guard queryBytes > queryBytesMax else { return [] }
         return resting(now: now) { $0.queryBytes > 0 }.compactMap { queryBytes > queryBytesMax ? remove($0.id) : nil }
     }
@@ -182,7 +182,7 @@ struct CursorTable {
     var ids: [Int64] { Array(cursors.keys) }
 
     /// Takes a cursor out if nobody holds on to it any more.
-    mutating func removeIfIdle(_ id: Int64, now: UInt64, after idle: UInt64) -> RouterCursor? {
+    func removeIfIdle(_ id: Int64, now: UInt64, after idle: UInt64) -> RouterCursor? {
         guard let holding = cursors[id], !holding.cursor.isBusy else { return nil }
         // Not `now - usedAt`: a cursor used after `now` was read must not underflow.
         if let session = holding.owner?.session.flatMap(Self.key) {
@@ -193,13 +193,12 @@ struct CursorTable {
         return remove(id)
     }
 
-    /// Takes out the cursors of some sessions, or with nil those of all.
-    mutating func remove(ofSessions ended: [Binary]?, where isMeant: (Account?) -> Bool) -> [RouterCursor] {
-        let ids = (ended ?? sessionIDs).flatMap { sessions[$0]?.cursors ?? [] }
-        return ids.filter { isMeant(account(of: $0)) }.compactMap { remove($0) }
+    /// Takes out some users' cursors of a session.
+    func remove(ofSession id: Binary, where isMeant: (Account?) -> Bool) -> [RouterCursor] {
+        (sessions[id]?.cursors ?? []).filter { isMeant(account(of: $0)) }.compactMap { remove($0) }
     }
 
-    mutating func remove(where isVoid: (Account) -> Bool) -> [RouterCursor] {
+    func remove(where isVoid: (Account) -> Bool) -> [RouterCursor] {
         cursors.keys.filter { account(of: $0).map(isVoid) == true }.compactMap { remove($0) }
     }
 
@@ -210,7 +209,7 @@ struct CursorTable {
         guard let holding = cursors[id], !holding.cursor.isBusy, let owner = holding.owner else { return nil }
         let cursor = holding.cursor
         var document: Document = [
-            "type": "idleCursor", "host": .string(BSONString(host)), "ns": .string(BSONString(cursor.namespace)),
+            "type": "idleCursor", "host": .text(host), "ns": .text(cursor.namespace),
         ]
         if let account = owner.account { document.append("effectiveUsers", [account.name].value(.user)) }
         if let session = owner.session { document.append("lsid", session) }

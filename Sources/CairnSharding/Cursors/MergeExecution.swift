@@ -9,8 +9,8 @@ import Synchronization
 /// another thread and back, and one that takes long begins anew on another thread.
 final class MergeExecution: Sendable {
     /// What a stage asks about another collection.
-    struct Question: Sendable, Equatable {
-        /// Tells the questions of one execution apart; pieces of an answer are asked for under the same.
+    struct ForeignQuery: Sendable, Equatable {
+        /// Tells the queries of one execution apart; pieces of an answer are asked for under the same.
         let number: Int
         let collection: String
         let pipeline: [Document]
@@ -19,7 +19,7 @@ final class MergeExecution: Sendable {
         let collation: Document?
         let takesPieces: Bool
 
-        static func == (left: Question, right: Question) -> Bool { left.number == right.number }
+        static func == (left: ForeignQuery, right: ForeignQuery) -> Bool { left.number == right.number }
     }
 
     /// What has to be there before it can go on.
@@ -27,7 +27,7 @@ final class MergeExecution: Sendable {
         /// Only its turn.
         case turn
         case documents
-        case foreign(Question)
+        case foreign(ForeignQuery)
         /// Nothing: it is at its end.
         case nothing
     }
@@ -44,7 +44,7 @@ final class MergeExecution: Sendable {
     struct Step: Sendable {
         var documents: [Document] = []
         var needs = Need.turn
-        /// The questions to which more answers may be asked for.
+        /// The queries to which more answers may be asked for.
         var open: Set<Int> = []
     }
 
@@ -87,7 +87,7 @@ final class MergeExecution: Sendable {
         let result = state.withLock { state -> Result<Step, QueryError> in
             do throws(QueryError) {
                 if state.isNew {
-                    // What these steps gave was nothing but questions, which have been answered.
+                    // What these steps gave was nothing but queries, which have been answered.
                     for (input, most) in state.given ?? [] { _ = try Self.advance(&state, input, most: most) }
                     state.isNew = false
                 }
@@ -160,7 +160,7 @@ final class MergeExecution: Sendable {
                 step.needs = .documents
                 break polling
             case .needsForeign(let request):
-                step.needs = .foreign(question(request, &state))
+                step.needs = .foreign(query(request, &state))
                 break polling
             case .finished:
                 step.needs = .nothing
@@ -172,7 +172,7 @@ final class MergeExecution: Sendable {
         return step
     }
 
-    private static func question(_ request: ForeignRequest, _ state: inout State) -> Question {
+    private static func query(_ request: ForeignRequest, _ state: inout State) -> ForeignQuery {
         let number: Int
         if let known = state.asked.first(where: { $0.request.request === request }) {
             number = known.number
@@ -182,7 +182,7 @@ final class MergeExecution: Sendable {
             state.asked.append((number, WeakRequest(request: request)))
         }
         state.pending = request
-        return Question(
+        return ForeignQuery(
             number: number, collection: request.collection, pipeline: request.pipeline, variables: request.variables,
             collation: request.collation, takesPieces: request.takesPieces)
     }

@@ -17,11 +17,9 @@ struct CursorStream {
     /// Documents that come after the buffer, outside of memory.
     var laidDown: RestingDocuments?
 
-    init(group: GroupID, node: NodeID, cursor: Int64, buffer: ArraySlice<Document>) {
-        self.group = group
-        self.node = node
-        self.cursor = cursor
-        self.buffer = buffer
+    /// Documents that are here already.
+    static func of(_ documents: [Document]) -> CursorStream {
+        CursorStream(group: .meta, node: NodeID(rawValue: 0), cursor: 0, buffer: documents[...])
     }
 
     /// Whether nothing comes after the buffer.
@@ -54,10 +52,10 @@ struct CursorStream {
 }
 
 /// A cursor that a client holds: streams of groups, merged.
-final class RouterCursor {
+final class RouterCursor: RouterPart {
     let id: Int64
     let namespace: String
-    private let router: Router
+    private let owner: Cursors
     private var streams: [CursorStream]
     /// Set when the streams are merged by it instead of one after the other.
     private let order: SortSpecification?
@@ -69,16 +67,16 @@ final class RouterCursor {
     private var made: ArraySlice<Document> = []
     /// What the executor waits for.
     private var wants = MergeExecution.Need.turn
-    /// The stages that need other collections of this database ask for them in its name.
-    private let database: String
+    /// Where the executor's stages get the documents of other collections.
+    private let joins: JoinSource?
     /// The cursors of which stages take the answer in pieces. A stage that ended early has let go of its request.
     private var foreign: [ForeignCursor] = []
     /// A document that did not fit into the last batch.
     private var heldBack: Document?
-    private var skip: Int64
+    private var skip: Int
     /// When the command that reads from it last let others have the loop, and what it did since it last looked:
     /// documents, and 64 KiB of them.
-    private var turnBegan: UInt64 = 0
+    private var sliceBegan: UInt64 = 0
     private var steps = 0
     private static let stepsBetweenLooks = 32
     /// What it keeps in memory while it waits for its client, and what it put elsewhere of what it would have given
@@ -86,7 +84,7 @@ final class RouterCursor {
     private var restingBytes = 0
     private var laidDown: (documents: RestingDocuments, hasHeldBack: Bool)?
     /// Documents that may still be given out; nil without a limit.
-    private var remaining: Int64?
+    private var remaining: Int?
     /// When a batch was last asked for.
     var usedAt: UInt64
     /// Set when the cursor stays open at the end of a capped collection: it has no streams then.
@@ -98,27 +96,31 @@ final class RouterCursor {
     /// A cursor serves one request at a time.
     var isBusy = false
     /// Of a query: how many documents its limit leaves. See ``staysOpen(after:of:)``.
-    var leftByLimit: Int64 = 0
+    var leftByLimit = 0
 
+    /// - Parameter merging: the part of a pipeline that the streams feed.
     init(
-        id: Int64, namespace: String, router: Router, streams: [CursorStream], order: SortSpecification? = nil,
-        shape: FindShape? = nil, skip: Int64 = 0, limit: Int64? = nil, executor: MergeExecution? = nil,
-        database: String = ""
-    ) throws(QueryError) {
-        self.id = id
+        _ owner: Cursors, namespace: String, streams: [CursorStream] = [], order: SortSpecification? = nil,
+        shape: FindShape? = nil, skip: Int = 0, limit: Int? = nil,
+        merging: (pipeline: Pipeline, joins: JoinSource)? = nil
+    ) {
+        id = owner.table.newID(random: owner.caller.random)
         self.namespace = namespace
-        self.router = router
+        self.owner = owner
         self.streams = streams
         self.order = order
         self.shape = shape
-        self.executor = executor
-        self.database = database
+        executor = merging.map { MergeExecution($0.pipeline) }
+        joins = merging?.joins
         self.skip = skip
         remaining = limit
-        usedAt = router.clock.nanoseconds
+        usedAt = owner.clock.nanoseconds
     }
 
-    deinit { router.options.queryMemory?.endRest(restingBytes) }
+    deinit { options.queryMemory?.endRest(restingBytes) }
+
+    var caller: GroupCaller { owner.caller }
+    private var work: Offloader { owner.work }
 
     /// Whether nothing more will come, as far as is known without asking.
     var isFinished: Bool {
@@ -138,7 +140,7 @@ final class RouterCursor {
     /// Whether the client is told that there is more. MongoDB does not look beyond a full batch of a query, so an
     /// empty one may follow, and programs count on that.
     func staysOpen(after count: Int, of batchSize: Int?) -> Bool {
-        leftByLimit -= Int64(count)
+        leftByLimit -= count
         return !isFinished || count == batchSize && leftByLimit > 0
     }
 
@@ -150,8 +152,20 @@ final class RouterCursor {
     var nanosecondsLeft: UInt64?
 
     /// The cursors that are still open at groups.
-    var openStreams: [CursorStream] {
+    private var openStreams: [CursorStream] {
         streams.filter { $0.cursor != 0 } + foreign.flatMap(\.cursor.openStreams)
+    }
+
+    /// Tells the groups that nobody will ask for the rest.
+    func close() {
+        caller.close(openStreams)
+        changes?.close()
+    }
+
+    /// The next documents for a reader within the router; nil at the end.
+    func nextPiece(_ context: CommandContext) async throws(QueryError) -> [Document]? {
+        let batch = isFinished ? [] : try await nextBatch(1000, context)
+        return batch.isEmpty ? nil : batch
     }
 
     /// Gathers the next documents.
@@ -164,7 +178,7 @@ final class RouterCursor {
         if let transaction { context.transaction = transaction }
         var batch: [Document] = []
         var bytes = 0
-        turnBegan = router.clock.nanoseconds
+        sliceBegan = clock.nanoseconds
         try await wake()
         while batch.count < batchSize ?? .max {
             let wanted = batchSize.map { $0 - batch.count }
@@ -176,7 +190,7 @@ final class RouterCursor {
             // What a stage asks for may be larger than what a client can be given.
             if depth == 0 { try Pipeline.checkAnswer(document) }
             // One document always fits, whatever its size.
-            guard batch.isEmpty || bytes + document.byteCount <= router.options.replyBytesMax else {
+            guard batch.isEmpty || bytes + document.byteCount <= options.replyBytesMax else {
                 heldBack = document
                 break
             }
@@ -184,16 +198,16 @@ final class RouterCursor {
             batch.append(document)
         }
         // A client that holds the cursor may take its time.
-        if router.cursors[id] === self { try await rest() }
+        if owner.table[id] === self { try await rest() }
         return batch
     }
 
     /// Looks every few documents whether the loop is wanted by others.
-    private func makeWay() async throws(QueryError) {
+    private func yieldSometimes() async throws(QueryError) {
         steps += 1
         guard steps >= Self.stepsBetweenLooks else { return }
         steps = 0
-        try await router.makeWay(since: &turnBegan)
+        try await work.yield(since: &sliceBegan)
     }
 
     private func nextDocument(wanted: Int?, _ context: CommandContext) async throws(QueryError) -> Document? {
@@ -201,21 +215,21 @@ final class RouterCursor {
             heldBack = nil
             return document
         }
-        guard let executor else { return try await nextMerged(wanted: wanted, context) }
+        guard let executor, let joins else { return try await nextMerged(wanted: wanted, context) }
         while made.isEmpty, wants != .nothing {
-            try await router.makeWay(since: &turnBegan)
+            try await work.yield(since: &sliceBegan)
             let input: MergeExecution.Input
             switch wants {
             case .turn, .nothing: input = .none
             case .documents: input = try await nextInput(context)
-            case .foreign(let question): input = try await answer(question, context)
+            case .foreign(let query): input = try await answer(query, from: joins, context)
             }
             // A client's batch, and no more than that, so that nobody waits for what may never be asked for.
             let most = min(wanted ?? 1000, 1000)
-            let brief = try executor.advanceBriefly(input, most: most, steps: router.options.stepsAtOnce)
+            let brief = try executor.advanceBriefly(input, most: most, steps: options.stepsAtOnce)
             let step =
                 if let brief { brief } else {
-                    try await router.apart(context) { () throws(QueryError) in
+                    try await work.offload(context) { () throws(QueryError) in
                         try executor.advance(input, most: most)
                     }
                 }
@@ -240,48 +254,47 @@ final class RouterCursor {
 
     /// Gets a stage what it needs of another collection: a piece where it takes pieces, else everything.
     private func answer(
-        _ question: MergeExecution.Question, _ context: CommandContext
+        _ query: MergeExecution.ForeignQuery, from joins: JoinSource, _ context: CommandContext
     ) async throws(QueryError) -> MergeExecution.Input {
         // A pipeline that began without a collection has none yet.
-        if snapshot == nil { snapshot = try await router.snapshotForJoins(context) }
+        if snapshot == nil { snapshot = try await joins.snapshot(context) }
         var context = context
         if let snapshot { context.transaction = snapshot }
-        guard question.takesPieces else {
-            let documents = try await router.documents(
-                for: question, in: database, depth: depth + 1, context)
+        guard query.takesPieces else {
+            let documents = try await joins.documents(for: query, depth: depth + 1, context)
             return .answer(documents ?? [], isComplete: documents != nil)
         }
         let cursor: RouterCursor
-        if let open = foreign.first(where: { $0.number == question.number }) {
+        if let open = foreign.first(where: { $0.number == query.number }) {
             cursor = open.cursor
         } else {
-            cursor = try await router.cursor(for: question, in: database, depth: depth + 1, context)
-            foreign.append(ForeignCursor(number: question.number, cursor: cursor))
+            cursor = try await joins.cursor(for: query, depth: depth + 1, context)
+            foreign.append(ForeignCursor(number: query.number, cursor: cursor))
         }
         let piece = try await cursor.nextBatch(1000, context)
         let isComplete = piece.isEmpty || cursor.isFinished
-        if isComplete { closeForeign { $0.number == question.number } }
+        if isComplete { closeForeign { $0.number == query.number } }
         return .answer(piece, isComplete: isComplete)
     }
 
     private func closeForeign(_ isDone: (ForeignCursor) -> Bool) {
-        for done in foreign where isDone(done) { router.closeAtGroups(done.cursor) }
+        for done in foreign where isDone(done) { done.cursor.close() }
         foreign.removeAll(where: isDone)
     }
 
     /// The next document of the streams.
     private func nextMerged(wanted: Int?, _ context: CommandContext) async throws(QueryError) -> Document? {
         while remaining != 0 {
-            try await makeWay()
+            try await yieldSometimes()
             guard let stream = try await nextStream(wanted: wanted, context) else { return nil }
             guard let document = take(from: stream) else { continue }
             if let shaped = try shapeBriefly(document) { return shaped }
-            return try await router.apart(context) { [shape] () throws(QueryError) in try shape?.apply(document) }
+            return try await work.offload(context) { [shape] () throws(QueryError) in try shape?.apply(document) }
         }
         return nil
     }
 
-    /// The next document of the streams, if it takes no question to know which that is and nobody else waits; nil when
+    /// The next document of the streams, if it takes no request to know which that is and nobody else waits; nil when
     /// it does, and at the end.
     private func nextAtHand() throws(QueryError) -> Document? {
         guard executor == nil, heldBack == nil else { return nil }
@@ -301,7 +314,7 @@ final class RouterCursor {
 
     /// Computes something of one document on the loop; nil when that takes too long.
     private func briefly<Made>(_ work: () throws(QueryError) -> Made) throws(QueryError) -> Made? {
-        let allowed = router.options.stepsAtOnce
+        let allowed = options.stepsAtOnce
         let meter = WorkMeter(steps: allowed)
         let (result, left) = meter.run { (Result(catching: work), meter.stepsLeft) }
         steps += (allowed - left) >> 9
@@ -358,7 +371,7 @@ final class RouterCursor {
         if try !makeKeysBriefly() {
             for index in streams.indices where streams[index].keys.isEmpty {
                 guard let first = streams[index].buffer.first else { continue }
-                let key = try await router.apart(context) { () throws(QueryError) in try order.totalKey(of: first) }
+                let key = try await work.offload(context) { () throws(QueryError) in try order.totalKey(of: first) }
                 streams[index].keys = [key]
             }
         }
@@ -382,7 +395,7 @@ final class RouterCursor {
         let resting = indexes.filter { streams[$0].laidDown != nil }
         guard resting.isEmpty else {
             for index in resting {
-                let piece = try await streams[index].laidDown!.takePiece(by: router, context)
+                let piece = try await streams[index].laidDown!.takePiece(by: work, context)
                 if piece.isEmpty { streams[index].laidDown = nil }
                 streams[index].buffer = piece[...]
             }
@@ -390,15 +403,15 @@ final class RouterCursor {
         }
         // Enough for a share of what is wanted, not more than a merge should hold of each group at a time.
         let size = min(1000, max(wanted ?? 1000, 16))
-        let questions = indexes.map { index in
-            Question(
+        let calls = indexes.map { index in
+            GroupCall(
                 streams[index].group,
                 GroupRequest(
                     .getMore, collection: .system,
                     body: GetMoreBody(cursor: streams[index].cursor, batchSize: size).document),
                 at: streams[index].node)
         }
-        for (index, result) in zip(indexes, await router.caller.ask(questions, context)) {
+        for (index, result) in zip(indexes, await caller.ask(calls, context)) {
             switch result {
             case .success(let reply):
                 streams[index].cursor = reply.openCursor
@@ -408,7 +421,7 @@ final class RouterCursor {
             case .failure(let failure) where failure.isCrowded:
                 throw QueryError(failure)
             case .failure:
-                if let limit = context.limit, router.clock.nanoseconds >= limit {
+                if let limit = context.limit, clock.nanoseconds >= limit {
                     throw QueryError(.maxTimeMSExpired, "operation exceeded time limit")
                 }
                 // A cursor dies with the replica that held it. To end early would pass for the end of the data.
@@ -426,28 +439,28 @@ extension RouterCursor {
     private static let unnoticedBytes = 16 << 10
 
     /// Puts what it has at hand out of memory, unless there is room for it with that of other cursors.
-    fileprivate func rest() async throws(QueryError) {
+    func rest() async throws(QueryError) {
         let held =
             streams.reduce(0) { $0 + $1.buffer.byteCount } + made.byteCount + (heldBack?.byteCount ?? 0)
             + (executor?.heldBytes ?? 0)
-        guard held > Self.unnoticedBytes, tail == nil, let memory = router.options.queryMemory else { return }
+        guard held > Self.unnoticedBytes, tail == nil, let memory = options.queryMemory else { return }
         if memory.mayRest(held) {
             restingBytes = held
             return
         }
-        guard let store = router.spill else { return }
+        guard let store = owner.spill else { return }
         for index in streams.indices where !streams[index].buffer.isEmpty && streams[index].laidDown == nil {
-            let laidDown = try await RestingDocuments.make(of: streams[index].buffer, in: store, by: router)
+            let laidDown = try await RestingDocuments.make(of: streams[index].buffer, in: store, by: work)
             guard let laidDown else { continue }
             streams[index].laidDown = laidDown
             streams[index].buffer = []
             streams[index].keys = []
         }
         if let executor {
-            try await router.apart(.endless) { () throws(QueryError) in try executor.rest(in: store) }
+            try await work.offload(.endless) { () throws(QueryError) in try executor.rest(in: store) }
         }
         let next = (heldBack.map { [$0] } ?? []) + made
-        guard !next.isEmpty, let documents = try await RestingDocuments.make(of: next[...], in: store, by: router)
+        guard !next.isEmpty, let documents = try await RestingDocuments.make(of: next[...], in: store, by: work)
         else { return }
         laidDown = (documents, heldBack != nil)
         heldBack = nil
@@ -456,12 +469,12 @@ extension RouterCursor {
 
     /// Takes back what it is to give first. The rest of the streams is read as it is needed.
     fileprivate func wake() async throws(QueryError) {
-        router.options.queryMemory?.endRest(restingBytes)
+        options.queryMemory?.endRest(restingBytes)
         restingBytes = 0
         guard let (documents, hasHeldBack) = laidDown else { return }
         var next: [Document] = []
         while true {
-            let piece = try await documents.takePiece(by: router, .endless)
+            let piece = try await documents.takePiece(by: work, .endless)
             if piece.isEmpty { break }
             next += piece
         }
@@ -479,17 +492,17 @@ final class RestingDocuments: Sendable {
 
     /// - Returns: nil when there is no room for them.
     static func make(
-        of documents: ArraySlice<Document>, in store: any SpillStore, by router: Router
+        of documents: ArraySlice<Document>, in store: any SpillStore, by work: Offloader
     ) async throws(QueryError) -> RestingDocuments? {
-        try await router.apart(isBounded: true, .endless) { () throws(QueryError) -> RestingDocuments? in
+        try await work.offload(isBounded: true, .endless) { () throws(QueryError) -> RestingDocuments? in
             guard let documents = LaidDownDocuments(documents, in: store) else { return nil }
             return RestingDocuments(documents)
         }
     }
 
     /// The next documents; none at the end.
-    func takePiece(by router: Router, _ context: CommandContext) async throws(QueryError) -> [Document] {
-        try await router.apart(isBounded: true, context) { [self] () throws(QueryError) in
+    func takePiece(by work: Offloader, _ context: CommandContext) async throws(QueryError) -> [Document] {
+        try await work.offload(isBounded: true, context) { [self] () throws(QueryError) in
             // A mutex hands errors on without their type.
             try documents.withLock { documents in
                 Result { () throws(QueryError) in try documents.takePiece() }
@@ -502,98 +515,17 @@ extension ArraySlice<Document> {
     fileprivate var byteCount: Int { reduce(0) { $0 + $1.byteCount } }
 }
 
-/// A cursor over another collection and the stage's question that it answers.
+/// A cursor over another collection and the stage's query that it answers.
 private struct ForeignCursor {
     let number: Int
     let cursor: RouterCursor
 }
 
-extension Router {
-    /// Gives out a cursor's first batch, and keeps the cursor if there is more to come.
-    func firstReply(
-        _ cursor: RouterCursor, batchSize: Int, isSingleBatch: Bool, _ context: CommandContext
-    ) async throws(QueryError) -> Document {
-        let batch: [Document]
-        cursor.transaction = context.transaction
-        do throws(QueryError) {
-            batch = batchSize == 0 ? [] : try await cursor.nextBatch(batchSize, context)
-        } catch {
-            closeAtGroups(cursor)
-            throw error
+extension GroupCaller {
+    /// Tells the groups that nobody will ask for the rest of these streams.
+    func close(_ streams: [CursorStream]) {
+        for stream in streams where stream.cursor != 0 {
+            close(cursor: stream.cursor, of: stream.group, at: stream.node)
         }
-        var id: Int64 = 0
-        if isSingleBatch || !cursor.staysOpen(after: batch.count, of: batchSize) {
-            closeAtGroups(cursor)
-        } else {
-            do throws(QueryError) { try makeRoomForCursor() } catch {
-                closeAtGroups(cursor)
-                throw error
-            }
-            cursor.usedAt = clock.nanoseconds
-            if !cursor.awaitsData { cursor.nanosecondsLeft = context.limit.map { $0 - min($0, cursor.usedAt) } }
-            cursors.insert(cursor)
-            id = cursor.id
-            // Nobody else knows it yet.
-            cursor.isBusy = true
-            defer { cursor.isBusy = false }
-            do throws(QueryError) { try await cursor.rest() } catch {
-                _ = cursors.remove(id)
-                closeAtGroups(cursor)
-                throw error
-            }
-        }
-        return try await reply(id: id, namespace: cursor.namespace, batch: batch, isFirst: true)
-    }
-
-    /// - Throws: ``QueryError`` when there are too many cursors, all in use.
-    func makeRoomForCursor() throws(QueryError) {
-        guard cursors.count >= options.cursorsMax else { return }
-        closeAtGroups(cursors.removeForgotten(now: clock.nanoseconds, count: options.cursorsMax / 10 + 1))
-        guard cursors.count < options.cursorsMax else {
-            throw QueryError(.tooManyLogicalSessions, "this router has \(cursors.count) open cursors, its limit")
-        }
-    }
-
-    /// Bytes of documents that are copied where others wait.
-    static let bytesCopiedAtOnce = 1 << 20
-
-    /// As ``cursorReply(id:namespace:batch:isFirst:token:)``, for a batch that may be large.
-    func reply(
-        id: Int64, namespace: String, batch: [Document], isFirst: Bool, token: Document? = nil
-    ) async throws(QueryError) -> Document {
-        guard batch[...].byteCount > Self.bytesCopiedAtOnce else {
-            return Router.cursorReply(id: id, namespace: namespace, batch: batch, isFirst: isFirst, token: token)
-        }
-        return try await apart(isBounded: true, .endless) { () throws(QueryError) in
-            Router.cursorReply(id: id, namespace: namespace, batch: batch, isFirst: isFirst, token: token)
-        }
-    }
-
-    /// Tells the groups that nobody will ask for the rest.
-    func closeAtGroups(_ cursor: RouterCursor) {
-        for stream in cursor.openStreams { close(stream) }
-        cursor.changes?.close()
-    }
-
-    /// The same for cursors that may be thousands, each with a part in every group.
-    func closeAtGroups(_ cursors: [RouterCursor]) {
-        clock.forEachInTurns(cursors) { [weak self] cursor in self?.closeAtGroups(cursor) }
-    }
-
-    func close(_ stream: CursorStream) { caller.close(cursor: stream.cursor, of: stream.group, at: stream.node) }
-
-    /// A cursor over documents that are here already.
-    func cursor(
-        over documents: [Document], namespace: String, executor: MergeExecution? = nil, database: String = ""
-    ) throws(QueryError) -> RouterCursor {
-        try RouterCursor(
-            id: cursors.newID(random: random), namespace: namespace, router: self,
-            streams: [CursorStream(group: .meta, node: NodeID(rawValue: 0), cursor: 0, buffer: documents[...])],
-            executor: executor, database: database)
-    }
-
-    /// How many documents the first batch of a cursor command has.
-    func firstBatchSize(_ size: Int64?) -> Int {
-        size.map { Int(clamping: $0) } ?? options.firstBatchDocuments
     }
 }

@@ -1,7 +1,7 @@
 import CairnBSON
 
 /// How far the index builds have come that a router drives, for those who want to see it (`currentOp`).
-public struct IndexBuildTable {
+public final class IndexBuildTable {
     /// One index that is being filled.
     public struct Progress: Sendable {
         /// `database.collection`
@@ -30,9 +30,7 @@ public struct IndexBuildTable {
         builds.sorted { $0.key < $1.key }.map(\.value).filter { $0.namespace == namespace }
     }
 
-    mutating func begin(
-        _ index: IndexDescriptor, on namespace: Namespace, _ descriptor: CollectionDescriptor
-    ) -> Int {
+    func begin(_ index: IndexDescriptor, on namespace: Namespace, _ descriptor: CollectionDescriptor) -> Int {
         last += 1
         var owned: [GroupID: Int] = [:]
         for chunk in descriptor.chunks { owned[chunk.group, default: 0] += chunk.slots.count }
@@ -41,12 +39,12 @@ public struct IndexBuildTable {
     }
 
     /// Takes note of what a group says of a step.
-    mutating func note(_ step: StepReply, of group: GroupID, _ build: Int) {
+    func note(_ step: StepReply, of group: GroupID, _ build: Int) {
         guard var progress = builds[build] else { return }
         progress.done += step.scanned
         progress.slots[group] = step.isDone ? progress.owned[group] : step.slots
         builds[build] = progress
     }
 
-    mutating func end(_ build: Int) { builds[build] = nil }
+    func end(_ build: Int) { builds[build] = nil }
 }

@@ -12,7 +12,7 @@ extension RoutedCommand {
                 ],
                 help: "creates indexes", effect: .administers, access: .collection([.createIndex]),
                 traits: [.stable, .transactional])
-        ) { (router, command) throws(QueryError) in try await router.createIndexes(command) },
+        ) { (router, command) throws(QueryError) in try await router.indexes.createIndexes(command) },
         RoutedCommand(
             CommandSpecification(
                 [
@@ -21,13 +21,13 @@ extension RoutedCommand {
                 ],
                 help: "lists the indexes of a collection", effect: .reads, access: .collection([.listIndexes]),
                 traits: [.stable])
-        ) { (router, command) throws(QueryError) in try await router.listIndexes(command) },
+        ) { (router, command) throws(QueryError) in try await router.listings.listIndexes(command) },
         RoutedCommand(
             CommandSpecification(
                 [CommandField("dropIndexes", .collection), CommandField("index")],
                 aliases: ["deleteIndexes"], help: "drops indexes", effect: .administers,
                 access: .collection([.dropIndex]), traits: [.stable])
-        ) { (router, command) throws(QueryError) in try await router.dropIndexes(command) },
+        ) { (router, command) throws(QueryError) in try await router.indexes.dropIndexes(command) },
         RoutedCommand(
             CommandSpecification(
                 [
@@ -37,12 +37,12 @@ extension RoutedCommand {
                 ],
                 help: "forgets which indexes served a collection's queries best", effect: .administers,
                 access: .collection([.planCacheWrite]))
-        ) { (router, command) throws(QueryError) in try await router.clearPlanCaches(command) },
+        ) { (router, command) throws(QueryError) in try await router.statistics.clearPlanCaches(command) },
         RoutedCommand(
             CommandSpecification(
                 [CommandField("planCacheListFilters", .string)],
                 help: "lists index filters, of which there are none", effect: .reads,
                 access: .collection([.planCacheIndexFilter]))
-        ) { (router, command) throws(QueryError) in try router.planFilters(command) },
+        ) { (router, command) throws(QueryError) in try router.statistics.planFilters(command) },
     ]
 }

@@ -58,11 +58,9 @@ struct IndexSpecification {
                     throw QueryError(.typeMismatch, "The field 'collation' must be a non-empty object")
                 }
                 // `simple` is kept for the moment: it is not the same as leaving it to the collection.
-                others.append(
-                    "collation", .document(try Collation.parse(given)?.document ?? IndexSpecification.simple))
+                others.append("collation", .document(try Collation.parse(given)?.document ?? IndexSpecification.simple))
             case "expireAfterSeconds":
-                others.append(
-                    "expireAfterSeconds", try Self.seconds(element.value, ifWrong: .cannotCreateIndex))
+                others.append("expireAfterSeconds", try Self.seconds(element.value, ifWrong: .cannotCreateIndex))
             case "hidden":
                 guard element.value.isNumber || element.value.asBool != nil else {
                     throw QueryError(
@@ -71,8 +69,7 @@ struct IndexSpecification {
                 if element.value.isTruthy { others.append("hidden", true) }
             case "wildcardProjection":
                 guard case .document = element.value else {
-                    throw QueryError(
-                        .typeMismatch, "The field 'wildcardProjection' must be a non-empty object")
+                    throw QueryError(.typeMismatch, "The field 'wildcardProjection' must be a non-empty object")
                 }
                 others.append(element: element)
             case "comment", "background": others.append(element: element)
@@ -153,8 +150,7 @@ struct IndexSpecification {
     /// Whether the parts of an index go together.
     private static func check(_ descriptor: IndexDescriptor) throws(QueryError) {
         var context = QueryContext()
-        context.collation = try descriptor.collation.flatMap { (given) throws(QueryError) in try Collation.parse(given)
-        }
+        context.collation = try Collation.parse(given: descriptor.collation)
         let filter = try descriptor.partialFilter.map { (filter) throws(QueryError) in
             try Filter(parsing: filter, context: context)
         }
@@ -171,8 +167,7 @@ struct IndexSpecification {
         }
         if extractor.wildcard != nil {
             for (isGiven, option) in [(descriptor.isUnique, "unique"), (descriptor.isSparse, "sparse")] where isGiven {
-                throw QueryError(
-                    .cannotCreateIndex, "Index type 'wildcard' does not support the \(option) option")
+                throw QueryError(.cannotCreateIndex, "Index type 'wildcard' does not support the \(option) option")
             }
         }
         if descriptor.expireAfterSeconds != nil {
@@ -262,5 +257,33 @@ struct IndexSpecification {
         left.key == right.key && left.isUnique == right.isUnique && left.isSparse == right.isSparse
             && left.partialFilter == right.partialFilter && left.wildcardProjection == right.wildcardProjection
             && left.collation == right.collation
+    }
+}
+
+extension IndexDescriptor {
+    /// An index as `createIndexes` would be told to make it.
+    var specification: Document {
+        var builder = DocumentBuilder()
+        builder.append("v", .int32(2))
+        builder.append("key", .document(key))
+        builder.append("name", .text(name))
+        if isUnique { builder.append("unique", .bool(true)) }
+        if isSparse { builder.append("sparse", .bool(true)) }
+        if let filter = partialFilter { builder.append("partialFilterExpression", .document(filter)) }
+        for element in options where element.name != "$rules" { builder.append(element: element) }
+        return builder.finish()
+    }
+}
+
+extension CollectionDescriptor {
+    /// The index that every collection has, as `listIndexes` shows it.
+    var idIndex: Document {
+        guard var index = options["clusteredIndex"]?.asDocument else {
+            let plain: Document = ["v": 2, "key": ["_id": 1], "name": "_id_"]
+            return idCollation.map { plain.appending("collation", .document($0)) } ?? plain
+        }
+        index.set("clustered", true)
+        if let seconds = options["expireAfterSeconds"] { index.set("expireAfterSeconds", seconds) }
+        return index
     }
 }

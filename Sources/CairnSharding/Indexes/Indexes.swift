@@ -1,43 +1,47 @@
 import CairnBSON
 import CairnQuery
 
-/// Commands about indexes.
+/// Makes and drops indexes.
 ///
 /// An index comes to be in three steps, each of which can be repeated: the catalog's descriptor gets it; every group
 /// that owns slots gets the descriptor and keeps the index up to date from then on; every group fills it from the
 /// documents it has. A query uses it in a group as soon as that group is done. `createIndexes` answers when all are,
 /// and the same command again finishes what a former one began.
 ///
-/// A unique index can only be kept by one group. A collection that is spread gathers in one when such an index is asked
-/// for: a copy that has the index takes its place (``replaceByCopy(_:for:shape:)``).
-extension Router {
+/// A unique index can only be kept by one group. A sharded collection gathers in one when such an index is asked
+/// for: a copy that has the index takes its place (``Copier/replaceByCopy(_:for:shape:)``).
+struct Indexes: CatalogClient {
+    let catalog: Catalog
+    let copier: Copier
+
     /// `createIndexes`.
     func createIndexes(_ command: ClientCommand) async throws(QueryError) -> Document {
-        let namespace = try namespace(of: command)
-        try refuseCatalogWrite(namespace)
+        let namespace = try command.namespace()
+        try namespace.checkWritable()
         let context = command.context
         guard let specifications = try command.body.list("indexes")?.documents(of: "indexes"), !specifications.isEmpty
         else { throw QueryError(.badValue, "Must specify at least one index to create") }
         var wanted: [IndexDescriptor] = []
         let ignoresUnknown = command.body.flag("ignoreUnknownIndexOptions") ?? false
         for given in specifications {
-            let index = try await hereOrApart(reading: command.body.byteCount, context) { () throws(QueryError) in
+            let index = try await work.offloadIfLong(reading: command.body.byteCount, context) {
+                () throws(QueryError) in
                 try IndexSpecification(given, ignoresUnknown: ignoresUnknown).descriptor
             }
             if let index {
                 wanted.append(index)
             } else if let asked = try given.givenCollation(), let collation = try Collation.parse(asked),
-                try await collection(namespace, fresh: true, context)?.collation(asGiven: nil) != collation
+                try await catalog.collection(namespace, fresh: true, context)?.collation(asGiven: nil) != collation
             {
                 throw QueryError(.badValue, "The _id index must have the same collation as the collection.")
             }
         }
-        let rules = try await sharedRules(storing: wanted.compactMap(\.collation), context)
+        let rules = try await store.sharedRules(storing: wanted.compactMap(\.collation), context)
         let needsOneGroup = wanted.contains(where: \.needsOneGroup)
 
         var createdCollection = false
-        while try await collection(namespace, fresh: true, context) == nil {
-            if try await createCollection(namespace, placement: needsOneGroup ? .single : .spread, context)
+        while try await catalog.collection(namespace, fresh: true, context) == nil {
+            if try await catalog.createCollection(namespace, placement: needsOneGroup ? .single : .spread, context)
                 != nil
             {
                 createdCollection = true
@@ -52,7 +56,7 @@ extension Router {
             (before, descriptor, indexes) = try await declare(wanted, rules, in: namespace, for: command.context)
             // Also when nothing changed: a former command may have been cut short before its groups were told. What
             // went before may have taken its time.
-            try await install(descriptor, step(of: command.context))
+            try await store.install(descriptor, caller.step(of: command.context))
             let new = Set(indexes.map(\.id).filter { $0.rawValue + UInt16(wanted.count) >= descriptor.nextIndexID })
             for index in indexes { try await build(index, of: descriptor, namespace, new: new) }
         }
@@ -75,8 +79,8 @@ extension Router {
         _ wanted: [IndexDescriptor], _ rules: String?, in namespace: Namespace, within transaction: RouterTransaction,
         _ context: CommandContext
     ) async throws(QueryError) -> (before: Int, CollectionDescriptor) {
-        guard let current = try await collection(namespace, context) else { throw .stale }
-        var (new, _, needsOneGroup) = try Router.adding(wanted, rules, to: current)
+        guard let current = try await catalog.collection(namespace, context) else { throw .stale }
+        var (new, _, needsOneGroup) = try Self.adding(wanted, rules, to: current)
         guard new.indexes.count > current.indexes.count else { return (current.clientIndexes.count + 1, current) }
         guard transaction.created(namespace) != nil, transaction.state.collections[namespace] == nil else {
             throw QueryError(
@@ -85,9 +89,9 @@ extension Router {
                     + "collection and not used it yet.")
         }
         if needsOneGroup {
-            (new.placement, new.chunks) = (.single, chunks(for: .single, of: new.id, new.database, new.options))
+            (new.placement, new.chunks) = (.single, catalog.chunks(for: .single, of: new.id, new.database, new.options))
         }
-        try keep(new, in: transaction)
+        try transaction.keep(new)
         return (current.clientIndexes.count + 1, new)
     }
 
@@ -101,20 +105,19 @@ extension Router {
         var before = 0
         var isCopied = false
         var indexes: [IndexDescriptor] = []
-        return try await repeatingWhileStale(command.unhurried) { (_) async throws(QueryError) in
-            try await replaceByCopy(namespace, for: command) { (current) throws(QueryError) in
-                let planned = try Router.adding(wanted, rules, to: current)
+        return try await caller.repeatingWhileStale(command.unhurried) { (_) async throws(QueryError) in
+            try await copier.replaceByCopy(namespace, for: command) { (current) throws(QueryError) in
+                let planned = try Self.adding(wanted, rules, to: current)
                 guard planned.needsOneGroup else { return nil }
                 before = current.clientIndexes.count + 1
                 isCopied = true
-                return CopyShape(
-                    options: current.options, indexes: planned.descriptor.indexes, keepsIdentity: true)
+                return CopyShape(options: current.options, indexes: planned.descriptor.indexes, keepsIdentity: true)
             }
             do throws(QueryError) {
-                let (descriptor, _) = try await changeCollection(namespace, for: command) {
+                let (descriptor, _) = try await catalog.changeCollection(namespace, for: command) {
                     (current) throws(QueryError) in
                     if !isCopied { before = current.clientIndexes.count + 1 }
-                    let planned = try Router.adding(wanted, rules, to: current)
+                    let planned = try Self.adding(wanted, rules, to: current)
                     guard !planned.needsOneGroup else {
                         throw QueryError(.conflictingOperationInProgress, "the collection was placed anew meanwhile")
                     }
@@ -164,7 +167,7 @@ extension Router {
             try await fill(index, of: descriptor)
         } catch  where error.code != .hostUnreachable && error.code != .namespaceNotFound {
             if new.contains(index.id) {
-                _ = try await changeCollection(namespace, for: .endless) { (current) throws(QueryError) in
+                _ = try await catalog.changeCollection(namespace, for: .endless) { (current) throws(QueryError) in
                     guard current.id == descriptor.id, current.indexes.contains(where: { new.contains($0.id) }) else {
                         return nil
                     }
@@ -179,12 +182,12 @@ extension Router {
 
     /// Step by step in all groups side by side. Each step has a deadline of its own: a large collection takes its time.
     func fill(_ index: IndexDescriptor, of descriptor: CollectionDescriptor) async throws(QueryError) {
-        let namespace = Namespace(trusted: descriptor.database, descriptor.name)
-        let build = indexBuilds.begin(index, on: namespace, descriptor)
-        defer { indexBuilds.end(build) }
+        let namespace = Namespace(descriptor)
+        let build = copier.builds.begin(index, on: namespace, descriptor)
+        defer { copier.builds.end(build) }
         var unfinished: [(chunk: ChunkReference, resume: Binary?)] = descriptor.owners.map { ($0, nil) }
         let dropped = QueryError(.indexBuildAborted, "the index was dropped while it was built")
-        let filled: Void? = try await withOwners(of: namespace, known: descriptor, .endless) {
+        let filled: Void? = try await catalog.withOwners(of: namespace, known: descriptor, .endless) {
             (current, _) async throws(QueryError) in
             guard current.uuid == descriptor.uuid, current.indexes.contains(where: { $0.id == index.id }) else {
                 throw dropped
@@ -195,18 +198,18 @@ extension Router {
             unfinished.removeAll { !owners.contains($0.chunk) }
             while !unfinished.isEmpty {
                 // The step may come to the largest document, and gets the time that its insertion had.
-                var context = ownStep
+                var context = caller.ownStep
                 context.deadline += UInt64(Update.documentBytesMax) * options.byteNanoseconds
                 try context.checkInterruption()
-                let questions = unfinished.map { chunk, resume in
+                let calls = unfinished.map { chunk, resume in
                     let body = BuildIndexBody(index: index.id, resume: resume)
-                    return Question(.buildIndex, to: chunk, of: current, body: body.document)
+                    return GroupCall(.buildIndex, to: chunk, of: current, body: body.document)
                 }
-                let results = await caller.ask(questions, context)
+                let results = await caller.ask(calls, context)
                 unfinished = zip(unfinished, results).compactMap { asked, result in
                     guard case .success(let reply) = result else { return asked }
                     let step = StepReply(reply.body)
-                    indexBuilds.note(step, of: asked.chunk.group, build)
+                    copier.builds.note(step, of: asked.chunk.group, build)
                     return step.isDone ? nil : (asked.chunk, step.resume ?? asked.resume)
                 }
                 _ = try results.replies()
@@ -215,46 +218,15 @@ extension Router {
         if filled == nil { throw dropped }
     }
 
-    /// `listIndexes`.
-    func listIndexes(_ command: ClientCommand) async throws(QueryError) -> Document {
-        let namespace = try namespace(of: command)
-        guard let descriptor = try await collection(namespace, fresh: true, command.context) else {
-            throw QueryError(.namespaceNotFound, "ns does not exist: \(namespace)")
-        }
-        var documents = [Router.idIndex(of: descriptor)]
-        for index in descriptor.clientIndexes {
-            documents.append(Router.specification(of: index))
-        }
-        let size = try command.body.nested("cursor")?.count("batchSize")
-        return try await firstReply(
-            try cursor(over: documents, namespace: namespace.description),
-            batchSize: size.map { Int(clamping: $0) } ?? .max, isSingleBatch: false, command.context)
-    }
-
-    /// An index as `createIndexes` would be told to make it.
-    static func specification(of index: IndexDescriptor) -> Document {
-        var builder = DocumentBuilder()
-        builder.append("v", .int32(2))
-        builder.append("key", .document(index.key))
-        builder.append("name", .string(BSONString(index.name)))
-        if index.isUnique { builder.append("unique", .bool(true)) }
-        if index.isSparse { builder.append("sparse", .bool(true)) }
-        if let filter = index.partialFilter { builder.append("partialFilterExpression", .document(filter)) }
-        for element in index.options where element.name != "$rules" { builder.append(element: element) }
-        return builder.finish()
-    }
-
     /// `dropIndexes`: by name, by key, several names, or all but the one on `_id`.
     func dropIndexes(_ command: ClientCommand) async throws(QueryError) -> Document {
-        let namespace = try namespace(of: command)
-        try refuseCatalogWrite(namespace)
-        guard let selector = command.body["index"] else {
-            throw QueryError(.missingRequiredField, "BSON field 'dropIndexes.index' is missing but a required field")
-        }
+        let namespace = try command.namespace()
+        try namespace.checkWritable()
+        guard let selector = command.body["index"] else { throw .missing("dropIndexes.index") }
         var before = 0
-        _ = try await changeCollection(namespace, for: command.context) { (current) throws(QueryError) in
+        _ = try await catalog.changeCollection(namespace, for: command.context) { (current) throws(QueryError) in
             before = current.clientIndexes.count + 1
-            let doomed = try Router.indexes(selector, in: current)
+            let doomed = try Self.indexes(selector, in: current)
             guard !doomed.isEmpty else { return nil }
             var new = current
             new.indexes.removeAll { doomed.contains($0.predecessor ?? $0.id) }

@@ -18,7 +18,7 @@ import CairnQuery
 /// Besides documents the copy gets what the sessions of the groups did last, so that a write that was carried out
 /// before is not carried out again when its client, or a router, repeats it after the copy has taken the collection's
 /// place.
-final class CopyTransfer {
+final class CopyTransfer: RouterPart {
     /// Rounds with clients at work. Each has as much to carry as was written during the one before.
     private static let roundsMax = 10
     /// After so many of them there is quiet, if it will be short.
@@ -39,7 +39,9 @@ final class CopyTransfer {
     /// How often the cursors that keep the versions are opened anew.
     private static let retentionNanoseconds: UInt64 = 15_000_000_000
 
-    private let router: Router
+    let caller: GroupCaller
+    private let reader: GroupReader
+    private let progress: IndexBuildTable
     private var source: CollectionDescriptor
     private let copy: CollectionDescriptor
     private let owners: [ChunkReference]
@@ -58,10 +60,11 @@ final class CopyTransfer {
 
     /// - Parameter withDocuments: whether documents are carried, or only what belongs to the sessions.
     init(
-        router: Router, from source: CollectionDescriptor, to copy: CollectionDescriptor, withDocuments: Bool,
+        _ reader: GroupReader, _ progress: IndexBuildTable, from source: CollectionDescriptor,
+        to copy: CollectionDescriptor, withDocuments: Bool,
         for command: CommandContext
     ) {
-        self.router = router
+        (caller, self.reader, self.progress) = (reader.caller, reader, progress)
         self.source = source
         self.copy = copy
         self.withDocuments = withDocuments
@@ -69,20 +72,20 @@ final class CopyTransfer {
         owners = source.owners
         if withDocuments {
             let new = copy.indexes.filter { index in !source.indexes.contains { $0.name == index.name } }
-            let namespace = Namespace(trusted: source.database, source.name)
-            builds = new.map { router.indexBuilds.begin($0, on: namespace, source) }
+            let namespace = Namespace(source)
+            builds = new.map { progress.begin($0, on: namespace, source) }
         }
     }
 
     /// To be called once, whatever became of it.
     func end() {
-        for build in builds { router.indexBuilds.end(build) }
-        for (_, cursors) in kept { for cursor in cursors { router.close(cursor) } }
+        for build in builds { progress.end(build) }
+        for (_, cursors) in kept { caller.close(cursors) }
         kept = []
-        if quietSince != nil { for question in quietQuestions(milliseconds: 0) { router.caller.tell(question) } }
+        if quietSince != nil { for call in quietCalls(milliseconds: 0) { caller.tell(call) } }
     }
 
-    private var context: CommandContext { router.step(of: command) }
+    private var context: CommandContext { caller.step(of: command) }
 
     // MARK: - Rounds
 
@@ -94,8 +97,8 @@ final class CopyTransfer {
         for number in 1...Self.roundsMax {
             if quietSince != nil { try await quiesce() }
             makesWay = number <= Self.patientRoundsMax && quietSince == nil
-            let began = router.clock.nanoseconds
-            let versions = try await router.agreedVersions(of: source.groups, for: source.id, context)
+            let began = clock.nanoseconds
+            let versions = try await caller.agreedVersions(of: source.groups, for: source.id, context)
             // Without a common clock there is no moment at which values are unique, so that everything waits for the
             // end.
             guard let version = versions.first, versions.allSatisfy({ $0 == version }) else { return false }
@@ -103,7 +106,7 @@ final class CopyTransfer {
             let changes = try await round(to: version)
             reached = version
             try await keep([version])
-            let now = router.clock.nanoseconds
+            let now = clock.nanoseconds
             took = now - began
             let isLittle = changes <= Self.changesMax || took <= Self.shortWaitNanoseconds
             if let quietSince {
@@ -118,23 +121,23 @@ final class CopyTransfer {
 
     /// Waits until no statement about many documents is under way, and sees to it that none begins; but not for long.
     private func quiesce() async throws(QueryError) {
-        let end = router.clock.nanoseconds + Self.quietPatienceNanoseconds
+        let end = clock.nanoseconds + Self.quietPatienceNanoseconds
         while true {
             let milliseconds = Self.quietNanosecondsMax / 1_000_000
             var isQuiet = true
-            for result in await router.caller.ask(quietQuestions(milliseconds: milliseconds), context) {
+            for result in await caller.ask(quietCalls(milliseconds: milliseconds), context) {
                 if try !QuiesceReply(reply(result).body).isQuiet { isQuiet = false }
             }
-            if isQuiet || router.clock.nanoseconds >= end { return }
+            if isQuiet || clock.nanoseconds >= end { return }
             try context.checkInterruption()
-            await router.sleep(nanoseconds: router.options.retryPauseNanoseconds)
+            await caller.sleep(nanoseconds: options.retryPauseNanoseconds)
         }
     }
 
-    private func quietQuestions(milliseconds: UInt64) -> [Question] {
+    private func quietCalls(milliseconds: UInt64) -> [GroupCall] {
         let body = QuiesceBody(milliseconds: milliseconds).document
         return owners.map {
-            Question($0.group, GroupRequest(.quiesce, collection: $0.id, epoch: source.epoch, body: body))
+            GroupCall($0.group, GroupRequest(.quiesce, collection: $0.id, epoch: source.epoch, body: body))
         }
     }
 
@@ -167,11 +170,11 @@ final class CopyTransfer {
         while !unread.isEmpty || !pages.isEmpty {
             try context.checkInterruption()
             try await keepOn()
-            let reads = unread.map { question(share, to: version, of: $0.chunk, resume: $0.resume) }
-            let stamps = pages.map { _ in router.caller.takeSession() }
+            let reads = unread.map { call(share, to: version, of: $0.chunk, resume: $0.resume) }
+            let stamps = pages.map { _ in caller.takeSession() }
             let writes = zip(pages, stamps).flatMap { self.writes(of: $0, share, $1) }
-            let results = await router.caller.ask(reads + writes, context)
-            for stamp in stamps { router.caller.giveBack(stamp) }
+            let results = await caller.ask(reads + writes, context)
+            for stamp in stamps { caller.giveBack(stamp) }
             for result in results[reads.count...] {
                 if let error = WriteReply(try reply(result).body).firstError { throw error }
             }
@@ -181,7 +184,7 @@ final class CopyTransfer {
                 let page = try reply(result)
                 let step = StepReply(page.body)
                 if share == .documents, reached == nil {
-                    for build in builds { router.indexBuilds.note(step, of: chunk.group, build) }
+                    for build in builds { progress.note(step, of: chunk.group, build) }
                 }
                 carried += page.documents.count
                 if !page.documents.isEmpty { pages.append(page.documents) }
@@ -192,35 +195,35 @@ final class CopyTransfer {
         return carried
     }
 
-    private func question(
+    private func call(
         _ share: CopyShare, to version: Version?, of chunk: ChunkReference, resume: Binary?
-    ) -> Question {
+    ) -> GroupCall {
         let body = CopyBody(reading: share, since: reached, resume: resume)
-        var question = Question(.changes, to: chunk, of: source, body: body.document)
-        question.request.readVersion = version
-        return question
+        var call = GroupCall(.changes, to: chunk, of: source, body: body.document)
+        call.request.readVersion = version
+        return call
     }
 
     /// What the copy's groups are sent of a page.
-    private func writes(of page: [Document], _ share: CopyShare, _ stamp: SessionStamp) -> [Question] {
+    private func writes(of page: [Document], _ share: CopyShare, _ stamp: SessionStamp) -> [GroupCall] {
         func toOwners(_ operation: GroupOperation, _ body: Document, by owner: (Document) -> ChunkReference)
-            -> [Question]
+            -> [GroupCall]
         {
             Dictionary(grouping: page, by: owner).sorted { $0.key < $1.key }.map { chunk, documents in
-                Question(operation, to: chunk, of: copy, body: body, documents: documents).numbered(stamp)
+                GroupCall(operation, to: chunk, of: copy, body: body, documents: documents).numbered(stamp)
             }
         }
         switch share {
         case .documents:
             let body = WriteBody(bypassesValidation: true, makesWay: makesWay).document
-            return toOwners(.insert, body) { Targeting.owner(of: $0["_id"] ?? .null, in: copy) }
+            return toOwners(.insert, body) { ShardKey.owner(of: $0["_id"] ?? .null, in: copy) }
         case .keys:
             let body = CopyBody(adopting: share, makesWay: makesWay).document
             return toOwners(.adopt, body) { copy.owner(ofSlot: CopyShare.slot(ofKey: $0)) }
         case .sessions:
             // Any group may be asked for what a session did.
             let body = CopyBody(adopting: share, makesWay: makesWay).document
-            return copy.owners.map { Question(.adopt, to: $0, of: copy, body: body, documents: page) }
+            return copy.owners.map { GroupCall(.adopt, to: $0, of: copy, body: body, documents: page) }
         }
     }
 
@@ -229,7 +232,9 @@ final class CopyTransfer {
     }
 
     /// A copy does not go on with another descriptor: it ends.
-    private func ending(_ error: QueryError) -> QueryError { error.isStale ? Router.changedWhileCopied(source) : error }
+    private func ending(_ error: QueryError) -> QueryError {
+        error.isStale ? Catalog.changedWhileCopied(source) : error
+    }
 
     // MARK: - Versions
 
@@ -238,23 +243,24 @@ final class CopyTransfer {
         var new: [(version: Version, cursors: [CursorStream])] = []
         var nothing = FindBody()
         nothing.batchSize = 0
-        let read = GroupRead(.find, on: Targets(owners), of: source) { [nothing] in nothing.document }
+        let body = nothing.document
+        let read = GroupRead(operation: .find, targets: Targets(owners), descriptor: source) { body }
         do throws(QueryError) {
             for version in versions {
-                new.append((version, try await router.open(read, context.reading(at: version)).streams))
+                new.append((version, try await reader.open(read, context.reading(at: version)).streams))
             }
         } catch {
-            for (_, cursors) in new { for cursor in cursors { router.close(cursor) } }
+            for (_, cursors) in new { caller.close(cursors) }
             throw ending(error)
         }
-        for (_, cursors) in kept { for cursor in cursors { router.close(cursor) } }
+        for (_, cursors) in kept { caller.close(cursors) }
         kept = new
-        keptSince = router.clock.nanoseconds
+        keptSince = clock.nanoseconds
     }
 
     /// Opens the cursors anew now and then: groups close those that nobody uses, and may have other leaders by now.
     private func keepOn() async throws(QueryError) {
-        guard !kept.isEmpty, router.clock.nanoseconds - keptSince > Self.retentionNanoseconds else { return }
+        guard !kept.isEmpty, clock.nanoseconds - keptSince > Self.retentionNanoseconds else { return }
         try await keep(kept.map(\.version))
     }
 }

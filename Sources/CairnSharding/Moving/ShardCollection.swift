@@ -1,18 +1,15 @@
 import CairnBSON
 import CairnQuery
 
-/// Spreading a collection that began whole in one group: on a client's request, or because it has outgrown the group.
-extension Router {
-    /// `shardCollection`. A collection that is not there is made, spread from the start.
+/// Sharding a collection that began whole in one group: on a client's request, or because it has outgrown the group.
+extension Copier {
+    /// `shardCollection`. A collection that is not there is made, sharded from the start.
     func shardCollection(_ command: ClientCommand) async throws(QueryError) -> Document {
-        guard let name = try command.body.string(command.name) else {
-            throw QueryError(.invalidNamespace, "collection name has invalid type")
-        }
-        let namespace = try command.reach(Namespace(parsing: name))
-        try refuseCatalogWrite(namespace)
+        let namespace = try command.fullNamespace()
+        try namespace.checkWritable()
         try checkShardKey(command.body)
-        while try await collection(namespace, fresh: true, command.context) == nil {
-            _ = try await createCollection(namespace, chunks: spreadChunks, command.context)
+        while try await catalog.collection(namespace, fresh: true, command.context) == nil {
+            _ = try await catalog.createCollection(namespace, chunks: layout.shardedChunks, command.context)
         }
         try await replaceByCopy(namespace, for: command.context) { (current) throws(QueryError) in
             guard current.groups.count == 1, layout.dataGroups.count > 1 else { return nil }
@@ -28,23 +25,20 @@ extension Router {
             }
             return CopyShape(
                 options: current.options.removing("placement"), indexes: current.indexes, keepsIdentity: true,
-                isSpread: true)
+                isSharded: true)
         }
-        if let sharded = try await collection(namespace, step(of: command.context)) {
+        if let sharded = try await catalog.collection(namespace, caller.step(of: command.context)) {
             let description: Document = ["shardKey": command.body["key"] ?? .null, "unique": false]
-            try await announce(
+            try await store.announce(
                 .shardCollection, of: Change.Origin(sharded), details: ["operationDescription": .document(description)],
                 for: command.context)
         }
-        return ["collectionsharded": .string(BSONString(name)), "ok": 1.0]
+        return ["collectionsharded": .text(namespace.description), "ok": 1.0]
     }
 
     /// Documents are placed by the hash of their `_id`, whether the key says so or names the field alone.
     private func checkShardKey(_ body: Document) throws(QueryError) {
-        guard let key = try body.nested("key") else {
-            throw QueryError(
-                .missingRequiredField, "BSON field 'shardCollection.key' is missing but a required field")
-        }
+        guard let key = try body.nested("key") else { throw .missing("shardCollection.key") }
         guard key.count == 1, let value = key["_id"], value == "hashed" || value.int64Exactly == 1 else {
             throw QueryError(
                 .commandNotSupported,
@@ -58,31 +52,31 @@ extension Router {
         }
     }
 
-    /// `enableSharding`: collections of any database can be spread.
+    /// `enableSharding`: collections of any database can be sharded.
     func enableSharding(_ command: ClientCommand) throws(QueryError) -> Document {
         guard let name = try command.body.string(command.name) else {
             throw QueryError(.invalidNamespace, "database name has invalid type")
         }
         try Namespace.check(database: name)
-        return Router.done
+        return Reply.done
     }
 
-    /// Spreads a collection that has outgrown its group, while clients use it and without their noticing.
+    /// Shards a collection that has outgrown its group, while clients use it and without their noticing.
     ///
-    /// - Returns: false when it is not to be spread any more.
+    /// - Returns: false when it is not to be sharded any more.
     /// - Throws: code 117 when clients were in the way; it may be tried again later.
-    public func spread(_ outgrown: CollectionDescriptor) async throws(QueryError) -> Bool {
-        let namespace = Namespace(trusted: outgrown.database, outgrown.name)
-        let entry = try await settledEntry(namespace, ownStep)
+    func shard(_ outgrown: CollectionDescriptor) async throws(QueryError) -> Bool {
+        let namespace = Namespace(outgrown)
+        let entry = try await catalog.settledEntry(namespace, caller.ownStep)
         // What `$out` fills is not to be changed before it has its name.
         guard entry?.state == .ready else { return false }
-        var isSpread = false
+        var isSharded = false
         try await replaceByCopy(namespace, for: .endless) { (current) throws(QueryError) in
             guard current.id == outgrown.id, current.isOutgrowable else { return nil }
-            isSpread = true
+            isSharded = true
             return CopyShape(
-                options: current.options, indexes: current.indexes, keepsIdentity: true, isSpread: true, yields: true)
+                options: current.options, indexes: current.indexes, keepsIdentity: true, isSharded: true, yields: true)
         }
-        return isSpread
+        return isSharded
     }
 }

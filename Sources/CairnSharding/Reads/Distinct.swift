@@ -1,34 +1,52 @@
 import CairnBSON
 import CairnQuery
 
-extension Router {
+extension Reads {
     /// `distinct`: the union of the groups' values, equal ones once, in BSON order.
     func distinct(_ command: ClientCommand) async throws(QueryError) -> Document {
-        let namespace = try namespace(of: command)
-        guard let key = try command.body.string("key") else {
-            throw QueryError(.missingRequiredField, "BSON field 'distinct.key' is missing but a required field")
+        let namespace = try command.namespace()
+        guard let key = try command.body.string("key") else { throw .missing("distinct.key") }
+        let context = command.context
+        var query = try FindBody(selecting: command.body)
+        if let documents = try await virtual.documents(of: namespace, context) {
+            let collation = try Collation.parse(given: query.collation)
+            let found = try await work.matching(query.filter, collation, among: documents, context)
+            return try await distinctReply(of: [values(at: key, in: found, collation, context)], collation, context)
         }
-        if let made = try await madeDocuments(of: namespace, command.context) {
-            return try await distinct(key, command, in: made)
+        if let view = try await catalog.view(namespace, context) {
+            return try await distinct(key, query, over: view, context)
         }
-        if let view = try await view(namespace, command.context) {
-            return try await distinct(key, command, over: view)
-        }
-        var body = FindBody(filter: try command.body.nested("query") ?? Document())
-        body.distinctKey = key
-        body.hint = command.body["hint"]
-        body.collation = try command.body.givenCollation()
-        let (replies, collation) = try await askOwners(namespace, .distinct, body, command.context)
+        query.distinctKey = key
+        let (replies, collation) = try await askOwners(namespace, .distinct, query, context)
         let bytes = replies.reduce(0) { $0 + $1.body.byteCount }
-        guard bytes <= 4 * options.replyBytesMax else { throw Router.distinctTooBig }
-        return try await distinctReply(of: replies.map(\.body), collation, command.context)
+        guard bytes <= 4 * options.replyBytesMax else { throw Self.distinctTooBig }
+        return try await distinctReply(of: replies.map(\.body), collation, context)
+    }
+
+    private func distinct(
+        _ key: String, _ query: FindBody, over view: ResolvedView, _ context: CommandContext
+    ) async throws(QueryError) -> Document {
+        let collation = try Collation.parse(view.collation)
+        let cursor = try await pipelines.open(AggregateArguments(try query.stages(), for: query), over: view, context)
+        defer { cursor.close() }
+        var parts: [Document] = []
+        var byteCount = 0
+        while let batch = try await cursor.nextPiece(context) {
+            let part = try await values(at: key, in: batch, collation, context)
+            parts.append(part)
+            byteCount += part.byteCount
+            guard byteCount > 2 * options.replyBytesMax else { continue }
+            parts = [try await distinctReply(of: parts, collation, context)]
+            byteCount = parts.byteCount
+        }
+        return try await distinctReply(of: parts, collation, context)
     }
 
     /// The distinct values of some documents, as a group would answer with them.
-    func values(
+    private func values(
         at key: String, in documents: [Document], _ collation: Collation?, _ context: CommandContext
     ) async throws(QueryError) -> Document {
-        try await hereOrApart(reading: key.utf8.count, context) { () throws(QueryError) in
+        try await work.offloadIfLong(reading: key.utf8.count, context) { () throws(QueryError) in
             var distinct = try Distinct(path: key, collation: collation)
             for document in documents { try distinct.add(document) }
             return ["values": .array(BSONArray(distinct.values))]
@@ -36,11 +54,11 @@ extension Router {
     }
 
     /// The union of such answers, which is one of them again.
-    func distinctReply(
+    private func distinctReply(
         of parts: [Document], _ collation: Collation?, _ context: CommandContext
     ) async throws(QueryError) -> Document {
         let bytesMax = options.replyBytesMax
-        return try await hereOrApart(context) { () throws(QueryError) in
+        return try await work.offloadIfLong(context) { () throws(QueryError) in
             // By what is compared: under a collation the first of several equal values is shown.
             var seen: [Value: Value] = [:]
             for part in parts {
@@ -55,7 +73,7 @@ extension Router {
             try WorkMeter.count(seen.count * 16)
             let sorted = seen.sorted { Value.compare($0.key, $1.key) < 0 }.map(\.value)
             let reply: Document = ["values": .array(BSONArray(sorted)), "ok": 1.0]
-            guard reply.byteCount <= bytesMax else { throw Router.distinctTooBig }
+            guard reply.byteCount <= bytesMax else { throw Self.distinctTooBig }
             return reply
         }
     }

@@ -1,13 +1,13 @@
 import CairnBSON
 import CairnQuery
 
-extension FindArguments {
+extension FindBody {
     /// The query with its `min` and `max` checked against the index that it hints at, and in that index's order, which
     /// is the one that they are about.
     ///
     /// - Throws: code 51173 without a hint, 51174 when a bound is about other fields, 51175 when nothing lies between
     ///   them.
-    func bounded(in descriptor: CollectionDescriptor) throws(QueryError) -> FindArguments {
+    func bounded(in descriptor: CollectionDescriptor) throws(QueryError) -> FindBody {
         guard minimum != nil || maximum != nil else { return self }
         let pattern: Document
         switch hint {
@@ -22,8 +22,7 @@ extension FindArguments {
             }
             pattern = index.key
         default:
-            throw QueryError(
-                ErrorCode(51173), "When using min()/max() a hint of which index to use must be provided")
+            throw QueryError(ErrorCode(51173), "When using min()/max() a hint of which index to use must be provided")
         }
         guard pattern.allSatisfy(\.type.isNumber) else {
             throw QueryError(ErrorCode(51174), "min and max need an index whose keys are in order")
@@ -49,18 +48,6 @@ extension FindArguments {
     }
 }
 
-extension FindArguments {
-    /// Whether the query takes for granted what the router would refuse by this descriptor, but perhaps not by a newer
-    /// one: an index, or a capped collection, that came to be through another router. Groups would notice; here nobody
-    /// is asked.
-    func isAhead(of descriptor: CollectionDescriptor) -> Bool {
-        if isTailable, descriptor.cappedLimits == nil { return true }
-        guard minimum != nil || maximum != nil, case .string(let name)? = hint, name != "_id_" else { return false }
-        return descriptor.index(named: name.string) == nil
-    }
-
-}
-
 /// What the router makes of a document that it merged by fields which the client may not want.
 struct FindShape {
     var projection: Projection?
@@ -73,7 +60,7 @@ struct FindShape {
     static let keyField = "$key"
     static let recordIDField = "$recordId"
 
-    init(_ query: FindArguments, in environment: QueryContext) throws(QueryError) {
+    init(_ query: FindBody, in environment: QueryContext) throws(QueryError) {
         projection = try query.parsedProjection(in: environment)
         if let projection, projection.positionalPath != nil {
             let filter = try Filter(parsing: query.filter, context: environment)

@@ -8,14 +8,14 @@ import CairnQuery
 // what comes of several groups. Where a group goes by an index its documents come in another order; then what is merged
 // is in none, but the same every time.
 
-extension FindArguments {
+extension FindBody {
     /// How what comes of several groups is merged when the query has no order, and what each group is then asked for
     /// instead.
     ///
     /// - Returns: nil where documents come group by group.
     func inNaturalOrder(
         of descriptor: CollectionDescriptor
-    ) throws(QueryError) -> (query: FindArguments, order: SortSpecification, shape: FindShape?)? {
+    ) throws(QueryError) -> (query: FindBody, order: SortSpecification, shape: FindShape?)? {
         guard descriptor.isClustered, !returnsKey, !showsRecordID else { return nil }
         guard let pattern = naturalPattern(of: descriptor) else { return nil }
         let order = try SortSpecification(parsing: pattern, collation: nil)
@@ -43,7 +43,7 @@ extension FindArguments {
         case .string(let name)? where name.string == descriptor.idIndexName: pattern = ["_id": 1]
         case .string(let name)?:
             guard let index = descriptor.indexes.first(where: { $0.name == name.string }) else { return nil }
-            pattern = Router.specification(of: index)["key"]?.asDocument ?? Document()
+            pattern = index.key
         default: return nil
         }
         // By the fields of the index, as long as they are sent. A sort by more than 32 is refused.

@@ -23,8 +23,8 @@ extension RoutedCommand {
                 ],
                 help: "finds documents", effect: .reads, access: .collection([.find]),
                 traits: [.stable, .transactional, .readsViews, .planned], timeLimit: .none, kind: .query, tally: .cursor
-            ), shortWay: .find
-        ) { (router, command) throws(QueryError) in try await router.find(command) },
+            ), fastPath: .find
+        ) { (router, command) throws(QueryError) in try await router.reads.find(command) },
         RoutedCommand(
             CommandSpecification(
                 [
@@ -35,8 +35,8 @@ extension RoutedCommand {
                 ],
                 help: "runs a pipeline", effect: .reads, access: .aggregating,
                 traits: [.stable, .transactional, .readsViews, .planned], timeLimit: .none, tally: .cursor),
-            shortWay: .aggregate
-        ) { (router, command) throws(QueryError) in try await router.aggregate(command) },
+            fastPath: .aggregate
+        ) { (router, command) throws(QueryError) in try await router.aggregation.aggregate(command) },
         RoutedCommand(
             CommandSpecification(
                 [
@@ -46,7 +46,7 @@ extension RoutedCommand {
                 ],
                 help: "counts documents", effect: .reads, access: .collection([.find]),
                 traits: [.stable, .readsViews, .planned], timeLimit: .none)
-        ) { (router, command) throws(QueryError) in try await router.count(command) },
+        ) { (router, command) throws(QueryError) in try await router.reads.count(command) },
         RoutedCommand(
             CommandSpecification(
                 [
@@ -55,13 +55,13 @@ extension RoutedCommand {
                 ],
                 help: "lists the distinct values of a field", effect: .reads, access: .collection([.find]),
                 traits: [.transactional, .readsViews, .planned], timeLimit: .none)
-        ) { (router, command) throws(QueryError) in try await router.distinct(command) },
+        ) { (router, command) throws(QueryError) in try await router.reads.distinct(command) },
         RoutedCommand(
             CommandSpecification(
                 [CommandField("explain", .object), CommandField("verbosity", .string)],
                 help: "says how a command would be carried out", effect: .reads, access: .explaining,
                 traits: [.stable, .readsViews], timeLimit: .none, subject: .innerCommand)
-        ) { (router, command) throws(QueryError) in try await router.explain(command) },
+        ) { (router, command) throws(QueryError) in try await router.aggregation.explainer.explain(command) },
         RoutedCommand(
             CommandSpecification(
                 [
@@ -71,11 +71,11 @@ extension RoutedCommand {
                 help: "returns a cursor's next batch", effect: .reads, access: .anyUser,
                 traits: [.stable, .transactional], timeLimit: .awaitsData, kind: .getmore, tally: .cursor,
                 subject: .field("collection"))
-        ) { (router, command) throws(QueryError) in try await router.getMore(command) },
+        ) { (router, command) throws(QueryError) in try await router.cursors.getMore(command) },
         RoutedCommand(
             CommandSpecification(
                 [CommandField("killCursors", .collection), CommandField("cursors", .array)],
                 help: "closes cursors", effect: .administers, access: .anyUser, traits: [.stable, .transactional])
-        ) { (router, command) throws(QueryError) in try await router.killCursors(command) },
+        ) { (router, command) throws(QueryError) in try await router.cursors.killCursors(command) },
     ]
 }

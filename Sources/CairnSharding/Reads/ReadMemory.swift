@@ -30,7 +30,7 @@ struct JointReads {
     }
 
     /// A node that is to have replicas of all groups: the router's own, if it is one, else always the same, because
-    /// questions that come together cost less.
+    /// requests that come together cost less.
     mutating func node(
         with groups: [GroupID], in layout: ClusterLayout, own: NodeID?, random: () -> UInt64
     ) -> NodeID? {

@@ -2,7 +2,7 @@ import CairnProtocol
 
 /// Which way a read of a collection's chunks goes, and which one next when that does not lead to the answer.
 ///
-/// It decides and asks nobody; ``Router/open(_:_:)`` does the asking. The ways, cheapest first:
+/// It decides and asks nobody; ``GroupReader`` does the asking. The ways, cheapest first:
 ///
 /// 1. *Joint*: one node that has replicas of all groups gives the whole result. Most queries are short, and to ask each
 ///    group costs more than to answer them.

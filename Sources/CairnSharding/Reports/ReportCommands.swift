@@ -12,13 +12,13 @@ extension RoutedCommand {
                 ],
                 aliases: ["collstats"], help: "statistics of a collection", effect: .reads,
                 access: .collection([.collStats]), timeLimit: .none)
-        ) { (router, command) throws(QueryError) in try await router.collectionStatistics(command) },
+        ) { (router, command) throws(QueryError) in try await router.statistics.collectionStatistics(command) },
         RoutedCommand(
             CommandSpecification(
                 [CommandField("dbStats"), CommandField("scale", .number), CommandField("freeStorage", .number)],
                 aliases: ["dbstats"], help: "statistics of a database", effect: .reads, access: .database([.dbStats]),
                 timeLimit: .none)
-        ) { (router, command) throws(QueryError) in try await router.databaseStatistics(command) },
+        ) { (router, command) throws(QueryError) in try await router.statistics.databaseStatistics(command) },
         RoutedCommand(
             CommandSpecification(
                 [
@@ -27,7 +27,7 @@ extension RoutedCommand {
                 ],
                 aliases: ["datasize"], help: "the size of a collection's documents, or of those between two keys",
                 effect: .reads, access: .fullName([.find]), timeLimit: .none)
-        ) { (router, command) throws(QueryError) in try await router.dataSize(command) },
+        ) { (router, command) throws(QueryError) in try await router.reads.dataSize(command) },
         RoutedCommand(
             CommandSpecification(
                 [
@@ -38,6 +38,6 @@ extension RoutedCommand {
                 ],
                 help: "compares a collection's indexes with its documents", effect: .reads,
                 access: .collection([.validate]), timeLimit: .none)
-        ) { (router, command) throws(QueryError) in try await router.validate(command) },
+        ) { (router, command) throws(QueryError) in try await router.statistics.validate(command) },
     ]
 }

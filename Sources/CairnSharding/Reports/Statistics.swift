@@ -26,42 +26,36 @@ struct CollectionStatistics {
     /// The fields of `collStats`.
     func append(to builder: inout DocumentBuilder, scale: Int64) {
         builder.append("sharded", .bool(groups.count > 1))
-        builder.append("size", Router.number(size / scale))
-        builder.append("count", Router.number(count))
-        if count > 0 { builder.append("avgObjSize", Router.number(size / count)) }
-        builder.append("storageSize", Router.number(storageSize / scale))
+        builder.append("size", Reply.number(size / scale))
+        builder.append("count", Reply.number(count))
+        if count > 0 { builder.append("avgObjSize", Reply.number(size / count)) }
+        builder.append("storageSize", Reply.number(storageSize / scale))
         builder.append("capped", .bool(capped != nil))
         if let capped {
-            builder.append("maxSize", Router.number(capped.bytes / scale))
-            builder.append("max", Router.number(capped.documents ?? 0))
+            builder.append("maxSize", Reply.number(capped.bytes / scale))
+            builder.append("max", Reply.number(capped.documents ?? 0))
         }
         builder.append("nindexes", .int32(Int32(indexSizes.count)))
-        builder.append("totalIndexSize", Router.number(indexSize / scale))
-        builder.append("totalSize", Router.number((storageSize + indexSize) / scale))
+        builder.append("totalIndexSize", Reply.number(indexSize / scale))
+        builder.append("totalSize", Reply.number((storageSize + indexSize) / scale))
         builder.append(
             "indexSizes",
-            .document(Document(byIndex: indexSizes.map { ($0.name, Router.number($0.size / scale)) })))
-        builder.append("scaleFactor", Router.number(scale))
-        builder.append(
-            "shards",
-            .document(
-                Document(
-                    groups.map { part in
-                        (
-                            "\(part.group)",
-                            .document(["count": Router.number(part.count), "size": Router.number(part.size / scale)])
-                        )
-                    })))
+            .document(Document(byIndex: indexSizes.map { ($0.name, Reply.number($0.size / scale)) })))
+        builder.append("scaleFactor", Reply.number(scale))
+        let shards = groups.map { part -> (String, Value) in
+            ("\(part.group)", ["count": Reply.number(part.count), "size": Reply.number(part.size / scale)])
+        }
+        builder.append("shards", .document(Document(shards)))
     }
 }
 
-extension Router {
+extension Reports {
     /// Asks every owner; nil when there is no such collection.
     func statistics(of namespace: Namespace, _ context: CommandContext) async throws(QueryError)
         -> CollectionStatistics?
     {
         guard let (descriptor, parts) = try await counted(namespace, context) else { return nil }
-        return Router.sum(of: parts, descriptor)
+        return Self.sum(of: parts, descriptor)
     }
 
     private typealias Part = (group: GroupID, reply: GroupReply)
@@ -69,13 +63,13 @@ extension Router {
     private func counted(
         _ namespace: Namespace, _ context: CommandContext
     ) async throws(QueryError) -> (CollectionDescriptor, [Part])? {
-        guard let (descriptor, replies) = try await askAllOwners(namespace, .statistics, context) else { return nil }
+        guard let (descriptor, replies) = try await catalog.askAllOwners(namespace, .statistics, context) else {
+            return nil
+        }
         return (descriptor, zip(descriptor.groups, replies).map { ($0, $1) })
     }
 
-    private static func sum(
-        of parts: [Part], _ descriptor: CollectionDescriptor
-    ) -> CollectionStatistics {
+    private static func sum(of parts: [Part], _ descriptor: CollectionDescriptor) -> CollectionStatistics {
         var statistics = CollectionStatistics(indexSizes: [(descriptor.idIndexName, 0)])
         statistics.capped = descriptor.cappedLimits
         for (group, reply) in parts {
@@ -98,11 +92,11 @@ extension Router {
 
     /// `collStats`.
     func collectionStatistics(_ command: ClientCommand) async throws(QueryError) -> Document {
-        let namespace = try namespace(of: command)
+        let namespace = try command.namespace()
         let scale = max(1, try command.body.integer("scale") ?? 1)
         let found = try await statistics(of: namespace, command.context)
         var builder = DocumentBuilder()
-        builder.append("ns", .string(BSONString(namespace.description)))
+        builder.append("ns", .text(namespace.description))
         (found ?? CollectionStatistics(indexSizes: [])).append(to: &builder, scale: scale)
         builder.append("ok", .double(1))
         return builder.finish()
@@ -115,7 +109,7 @@ extension Router {
     ) async throws(QueryError) -> [Document] {
         var found = [CollectionStatistics(indexSizes: [])]
         if let (descriptor, parts) = try await counted(namespace, context) {
-            found = parts.map { Router.sum(of: [$0], descriptor) }
+            found = parts.map { Self.sum(of: [$0], descriptor) }
         } else if count {
             throw QueryError(.namespaceNotFound, "Collection [\(namespace)] not found.")
         }
@@ -123,16 +117,16 @@ extension Router {
         for statistics in found {
             var document: Document = ["ns": .text(namespace.description)]
             if let group = statistics.groups.first?.group {
-                document.append("shard", Router.shard(group))
+                document.append("shard", Self.shard(group))
                 document.append("host", host(caller.leader(of: group)))
             }
             document.append("localTime", .date(milliseconds: clock.wallMilliseconds))
             if let latency {
-                guard let reports else {
+                guard let node else {
                     throw QueryError(.notImplemented, "'latencyStats' are those of a node: ask one through a driver")
                 }
                 // The node times commands, not groups. All are under the first group, so that sums come out right.
-                let times = await reports.latencies(of: documents.isEmpty ? namespace.description : "", latency)
+                let times = await node.latencies(of: documents.isEmpty ? namespace.description : "", latency)
                 document.append("latencyStats", .document(times))
             }
             if let scale {
@@ -140,7 +134,7 @@ extension Router {
                 statistics.append(to: &storage, scale: scale)
                 document.append("storageStats", .document(storage.finish()))
             }
-            if count { document.append("count", Router.number(statistics.count)) }
+            if count { document.append("count", Reply.number(statistics.count)) }
             documents.append(document)
         }
         return documents
@@ -154,15 +148,15 @@ extension Router {
         var collections = 0
         var indexes = 0
         var views = 0
-        var turnBegan = clock.nanoseconds
-        for entry in try await catalogEntries(CatalogSelection(database: command.database), command.context)
+        var sliceBegan = clock.nanoseconds
+        for entry in try await store.entries(CatalogSelection(database: command.database), command.context)
         where entry.isClients {
             if entry.descriptor.isView {
                 views += 1
                 continue
             }
-            let namespace = Namespace(trusted: entry.descriptor.database, entry.descriptor.name)
-            try await makeWay(since: &turnBegan)
+            let namespace = Namespace(entry.descriptor)
+            try await work.yield(since: &sliceBegan)
             guard let part = try await statistics(of: namespace, command.context) else { continue }
             collections += 1
             indexes += entry.descriptor.clientIndexes.count + 1
@@ -172,17 +166,17 @@ extension Router {
             total.indexSize += part.indexSize
         }
         var reply: Document = [
-            "db": .string(BSONString(command.database)), "collections": .int32(Int32(collections)),
+            "db": .text(command.database), "collections": .int32(Int32(collections)),
             "views": .int32(Int32(views)),
-            "objects": Router.number(total.count),
+            "objects": Reply.number(total.count),
             "avgObjSize": .double(total.count == 0 ? 0 : Double(total.size) / Double(total.count)),
             "dataSize": .double(Double(total.size) / Double(scale)),
             "storageSize": .double(Double(total.storageSize) / Double(scale)), "indexes": .int32(Int32(indexes)),
             "indexSize": .double(Double(total.indexSize) / Double(scale)),
             "totalSize": .double(Double(total.storageSize + total.indexSize) / Double(scale)),
-            "scaleFactor": Router.number(scale),
+            "scaleFactor": Reply.number(scale),
         ]
-        if let (used, total) = reports?.diskUsage {
+        if let (used, total) = node?.diskUsage {
             reply.append("fsUsedSize", .double(Double(used) / Double(scale)))
             reply.append("fsTotalSize", .double(Double(total) / Double(scale)))
         }

@@ -6,9 +6,9 @@ import CairnQuery
 /// Everything is always looked at: `full` and `background`, which say how much another server is to do, are accepted
 /// and make no difference. Nothing is repaired; `repair: true` is refused, and so is `metadata: true`, for there is no
 /// metadata apart from the catalog.
-extension Router {
+extension Reports {
     func validate(_ command: ClientCommand) async throws(QueryError) -> Document {
-        let namespace = try namespace(of: command)
+        let namespace = try command.namespace()
         for option in ["repair", "fixMultikey", "metadata"] where command.body[option]?.isTruthy == true {
             throw QueryError(
                 .commandNotSupported, "validate with '\(option)' is not supported by this version of Cairn")
@@ -18,10 +18,10 @@ extension Router {
                 .invalidOptions,
                 "Running the validate command with both { background: true } and { full: true } is not supported.")
         }
-        guard let descriptor = try await collection(namespace, fresh: true, command.context) else {
+        guard let descriptor = try await catalog.collection(namespace, fresh: true, command.context) else {
             throw QueryError(.namespaceNotFound, "Collection '\(namespace)' does not exist to validate.")
         }
-        let replies = try await askAllOwners(namespace, .validate, command.context)?.replies ?? []
+        let replies = try await catalog.askAllOwners(namespace, .validate, command.context)?.replies ?? []
         var found = ValidationSummary(idIndex: descriptor.idIndexName, indexes: descriptor.indexes.map(\.name))
         for reply in replies { found.add(ValidationReply(reply.body)) }
         return found.reply(for: namespace)
@@ -62,7 +62,7 @@ private struct ValidationSummary {
 
     private var errors: [Value] {
         var errors: [Value] = []
-        if invalid > 0 { errors.append(.string(BSONString("\(invalid) documents are not valid BSON"))) }
+        if invalid > 0 { errors.append(.text("\(invalid) documents are not valid BSON")) }
         if order != (0, 0) {
             errors.append(
                 .string(
@@ -71,11 +71,10 @@ private struct ValidationSummary {
         }
         for index in indexes {
             if index.missing > 0 {
-                errors.append(.string(BSONString("index '\(index.name)' lacks \(index.missing) entries of documents")))
+                errors.append(.text("index '\(index.name)' lacks \(index.missing) entries of documents"))
             }
             if index.extra > 0 {
-                errors.append(
-                    .string(BSONString("index '\(index.name)' has \(index.extra) entries that belong to no document")))
+                errors.append(.text("index '\(index.name)' has \(index.extra) entries that belong to no document"))
             }
         }
         return errors
@@ -90,12 +89,12 @@ private struct ValidationSummary {
             [byID]
             + indexes.filter { $0.name != idIndex }.map { ($0.name, $0.entries, $0.missing == 0 && $0.extra == 0) }
         return [
-            "ns": .string(BSONString(namespace.description)), "nInvalidDocuments": Router.number(invalid),
-            "nrecords": Router.number(records), "nIndexes": .int32(Int32(all.count)),
-            "keysPerIndex": .document(Document(byIndex: all.map { ($0.0, Router.number($0.1)) })),
+            "ns": .text(namespace.description), "nInvalidDocuments": Reply.number(invalid),
+            "nrecords": Reply.number(records), "nIndexes": .int32(Int32(all.count)),
+            "keysPerIndex": .document(Document(byIndex: all.map { ($0.0, Reply.number($0.1)) })),
             "indexDetails": .document(Document(byIndex: all.map { ($0.0, .document(["valid": .bool($0.2)])) })),
-            "missingIndexEntries": Router.number(indexes.reduce(0) { $0 + $1.missing }),
-            "extraIndexEntries": Router.number(indexes.reduce(0) { $0 + $1.extra }),
+            "missingIndexEntries": Reply.number(indexes.reduce(0) { $0 + $1.missing }),
+            "extraIndexEntries": Reply.number(indexes.reduce(0) { $0 + $1.extra }),
             "valid": .bool(errors.isEmpty), "repaired": false, "warnings": [], "errors": .array(BSONArray(errors)),
             "ok": 1.0,
         ]

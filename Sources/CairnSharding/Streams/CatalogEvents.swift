@@ -14,7 +14,7 @@ struct CatalogEvents {
     }
 
     /// For so long groups may go by a former entry, so a reader begins that much earlier here.
-    static let lookBackMilliseconds = UInt64(Router.changesLookedAfterMilliseconds)
+    static let lookBackMilliseconds = UInt64(Catalog.changesLookedAfterMilliseconds)
 
     private var fates: [CollectionID: Fate] = [:]
     private var fatesMax = 1_000
@@ -57,7 +57,7 @@ struct CatalogEvents {
         guard let old = step.old else {
             guard let new = step.new, !new.isCopy else { return nil }
             var description = new.options
-            if !new.isView { description.append("idIndex", .document(Router.idIndex(of: new))) }
+            if !new.isView { description.append("idIndex", .document(new.idIndex)) }
             let details: Document = [
                 "operationDescription": .document(description), "nsType": new.isView ? "view" : "collection",
             ]
@@ -101,7 +101,7 @@ struct CatalogEvents {
         let made = new.clientIndexes.filter { index in !old.clientIndexes.contains { $0.name == index.name } }
         let gone = old.clientIndexes.filter { index in !new.clientIndexes.contains { $0.name == index.name } }
         guard !made.isEmpty || !gone.isEmpty else { return nil }
-        let listed = BSONArray((made.isEmpty ? gone : made).map { .document(Router.specification(of: $0)) })
+        let listed = BSONArray((made.isEmpty ? gone : made).map { .document($0.specification) })
         return Change(
             made.isEmpty ? .dropIndexes : .createIndexes, at: position, of: Change.Origin(new),
             details: ["operationDescription": ["indexes": .array(listed)]])
@@ -117,38 +117,20 @@ struct CatalogEvents {
     }
 }
 
-extension Router {
+extension CatalogStore {
     /// Tells streams of a command that the catalog's entries do not show: a database has none, and `collMod` and
     /// `shardCollection` count also when they change nothing.
     func announce(
         _ kind: Change.Kind, of origin: Change.Origin, details: Document = [:], for command: CommandContext
     ) async throws(QueryError) {
+        guard await caller.isAt(.aboveFirst) else { return }
         // The number makes it differ from the last one.
-        var head = origin.names.appending("number", .int64(Int64(bitPattern: random())))
+        var head = origin.names.appending("number", .int64(Int64(bitPattern: caller.random())))
             .appending("kind", .text(kind.rawValue))
         if let uuid = origin.uuid { head.append("uuid", uuid) }
-        let statement: Document = await copying(details.byteCount) { [head] in
+        let statement: Document = await work.copying(details.byteCount) { [head] in
             ["q": ["_id": "last"], "u": .document(head.appending("details", .document(details))), "upsert": true]
         }
-        let reply = try await askCatalog(.update, CatalogCollections.notices, documents: [statement], step(of: command))
-        if let error = WriteReply(reply.body).firstError { throw error }
-    }
-
-    /// An event is a document, and has its other fields besides. Two long validators do not fit into one.
-    private static let detailBytesMax = (16 << 20) - (16 << 10)
-
-    /// The same for `collMod`, which has found the collection so.
-    func announce(modified former: CollectionDescriptor, by command: ClientCommand) async throws(QueryError) {
-        let asked = command.body.filter { !Self.ignoredOptions.contains($0.name.string) && $0.name != "comment" }
-        let origin = Change.Origin(former)
-        let fields = asked.dropFirst().map { ($0.name.string, $0.value) }
-        let bytes = command.body.byteCount + former.options.byteCount
-        let details = await copying(bytes) { [uuid = origin.uuid] () -> Document in
-            let details: Document = ["operationDescription": .document(Document(fields))]
-            guard let uuid, bytes <= Self.detailBytesMax else { return details }
-            let before: Document = ["collectionOptions": .document(former.options.prepending("uuid", uuid))]
-            return details.appending("stateBeforeChange", .document(before))
-        }
-        try await announce(.modify, of: origin, details: details, for: command.context)
+        try await write(.update, CatalogCollections.notices, [statement], caller.step(of: command))
     }
 }

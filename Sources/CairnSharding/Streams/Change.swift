@@ -37,7 +37,7 @@ final class Change: Sendable {
 
         init(_ descriptor: CollectionDescriptor) {
             let uuid: Value? = descriptor.isView ? nil : .binary(Binary(descriptor.uuid, subtype: .uuid))
-            self.init(Namespace(trusted: descriptor.database, descriptor.name), uuid: uuid)
+            self.init(Namespace(descriptor), uuid: uuid)
         }
     }
 

@@ -103,9 +103,9 @@ final class ChangeFeed {
             source.isAwaited = true
             body = body.waiting(as: reader)
         }
-        let question = Question(source.group, GroupRequest(.events, collection: .system, body: body.document))
+        let call = GroupCall(source.group, GroupRequest(.events, collection: .system, body: body.document))
         let context = CommandContext(deadline: clock.nanoseconds + Self.answerNanoseconds)
-        caller.start(question, context) { [weak self, weak source] result in
+        caller.start(call, context) { [weak self, weak source] result in
             guard let self, let source else { return }
             if target == nil { source.isAwaited = false } else { source.isAsked = false }
             do throws(QueryError) {

@@ -77,9 +77,7 @@ final class ChangeHub {
     /// The audiences have all changes up to here.
     var position: ChangePosition { feed?.position ?? ChangePosition(after: now) }
 
-    private var now: Version {
-        max(caller.time, VersionClock.version(milliseconds: UInt64(clamping: clock.wallMilliseconds)))
-    }
+    private var now: Version { max(caller.time, caller.wallVersion) }
 
     // MARK: - Audiences
 
@@ -151,7 +149,7 @@ final class ChangeHub {
         let context = CommandContext(deadline: clock.nanoseconds + options.commandNanoseconds)
         for group in groups {
             // One that fails is one of many before a recording ends.
-            caller.start(Question(group, request), context) { [weak self] result in
+            caller.start(GroupCall(group, request), context) { [weak self] result in
                 for (audience, since) in zip(some, (try? RecordReply(result.get().body).since) ?? [])
                 where since > audience.recordedSince && audience.failure == nil {
                     self?.end(audience, because: .historyLost(since))

@@ -5,7 +5,7 @@ import DequeModule
 /// One client's change stream: how far it has come, and where it gets more. Groups keep nothing for it.
 ///
 /// - Note: not `Sendable`; it lives on its router's loop.
-final class ChangeStream {
+final class ChangeStream: CatalogClient {
     /// What is looked at in one go.
     private static let changesAtOnce = 500
     private static let bytesAtOnce = 1 << 20
@@ -14,7 +14,8 @@ final class ChangeStream {
 
     /// Its cursor's.
     let id: Int64
-    private let router: Router
+    private let hub: ChangeHub
+    private let pipelines: Pipelines
     private let maker: EventMaker
     private let audience: Audience
     /// All changes up to here have become events.
@@ -37,11 +38,16 @@ final class ChangeStream {
     var isUnshown = false
     private(set) var isBusy = false
 
-    init(id: Int64, router: Router, maker: EventMaker, audience: Audience, after start: ResumeToken) {
-        (self.id, self.router, self.maker, self.audience, read, given) = (id, router, maker, audience, start, start)
+    init(
+        id: Int64, _ hub: ChangeHub, _ pipelines: Pipelines, maker: EventMaker, audience: Audience,
+        after start: ResumeToken
+    ) {
+        (self.id, self.hub, self.pipelines, self.maker, self.audience) = (id, hub, pipelines, maker, audience)
+        (read, given) = (start, start)
         audience.streams[id] = self
     }
 
+    var catalog: Catalog { pipelines.catalog }
     var scope: WatchScope { audience.scope }
     var isFinished: Bool { isInvalidated && events.isEmpty }
     var isCatchingUp: Bool { feed != nil }
@@ -53,7 +59,7 @@ final class ChangeStream {
 
     /// By how much the last change that it has dealt with is older than those that its router knows.
     var lagMilliseconds: UInt64 {
-        let newest = isBehind ? router.hub.position : audience.changes.last?.position ?? read.position
+        let newest = isBehind ? hub.position : audience.changes.last?.position ?? read.position
         let (own, other) = (
             VersionClock.milliseconds(of: token.position.version), VersionClock.milliseconds(of: newest.version)
         )
@@ -66,7 +72,7 @@ final class ChangeStream {
         failure = failure ?? .streamEnded
         audience.streams[id] = nil
         stopCatchingUp()
-        router.hub.forget(self)
+        hub.forget(self)
         wake()
     }
 
@@ -77,11 +83,11 @@ final class ChangeStream {
     func nextBatch(_ size: Int?, _ context: CommandContext) async throws(QueryError) -> [Document] {
         isBusy = true
         defer { (isBusy, waiter) = (false, nil) }
-        var turnBegan = router.clock.nanoseconds
+        var sliceBegan = clock.nanoseconds
         let (end, latest) = (
-            turnBegan + patienceNanoseconds, turnBegan + max(patienceNanoseconds, Self.catchUpNanoseconds)
+            sliceBegan + patienceNanoseconds, sliceBegan + max(patienceNanoseconds, Self.catchUpNanoseconds)
         )
-        var (batch, room): ([Document], Int) = ([], router.options.replyBytesMax)
+        var (batch, room): ([Document], Int) = ([], options.replyBytesMax)
         while true {
             while let (token, document) = events.first, batch.count < size ?? .max,
                 batch.isEmpty || document.byteCount <= room
@@ -93,20 +99,20 @@ final class ChangeStream {
             guard events.isEmpty, batch.count < size ?? .max, !isInvalidated else { return batch }
             // What came before an error is given first.
             if let failure = failure ?? audience.failure { if batch.isEmpty { throw failure } else { return batch } }
-            guard router.clock.nanoseconds < latest else { return batch }
-            try await router.makeWay(since: &turnBegan)
+            guard clock.nanoseconds < latest else { return batch }
+            try await work.yield(since: &sliceBegan)
             let changes = nextChanges()
             if !changes.isEmpty {
                 do { try await makeEvents(of: changes, context) } catch { failure = error }
             } else if isBehind {
                 // Without a feed it waits for its turn to have one.
-                let until = feed == nil ? min(latest, router.clock.nanoseconds + 20_000_000) : latest
+                let until = feed == nil ? min(latest, clock.nanoseconds + 20_000_000) : latest
                 _ = await waiter(until: until).result(isInterruptible: true)
-            } else if batch.isEmpty, router.clock.nanoseconds < end {
+            } else if batch.isEmpty, clock.nanoseconds < end {
                 _ = await waiter(until: end).result(isInterruptible: true)
-                turnBegan = router.clock.nanoseconds
+                sliceBegan = clock.nanoseconds
                 // Its token is to be as new as it can be.
-                if turnBegan >= latest, !isBehind { _ = nextChanges() }
+                if sliceBegan >= latest, !isBehind { _ = nextChanges() }
             } else {
                 return batch
             }
@@ -121,13 +127,13 @@ final class ChangeStream {
         }
         stopCatchingUp()
         let changes = Self.some(of: audience.changes[audience.index(after: read)...])
-        if changes.isEmpty, audience.failure == nil { read = max(read, ResumeToken(router.hub.position)) }
+        if changes.isEmpty, audience.failure == nil { read = max(read, ResumeToken(hub.position)) }
         return changes
     }
 
     private func ownChanges() -> [Change] {
         if feed == nil {
-            feed = router.hub.feed(for: self, after: read.readPosition)
+            feed = hub.feed(for: self, after: read.readPosition)
             feed?.onProgress = { [weak self] in self?.wake() }
         }
         guard let feed else { return [] }
@@ -137,7 +143,7 @@ final class ChangeStream {
                 feed.take().filter {
                     ResumeToken($0.position) > read && ($0.origin.scopes.contains(scope) || $0.invalidates(scope))
                 }[...]
-            feed.advance(to: max(router.hub.position, audience.since ?? read.position).version)
+            feed.advance(to: max(hub.position, audience.since ?? read.position).version)
         }
         if fed.isEmpty { (read, failure) = (max(read, ResumeToken(feed.position)), failure ?? feed.failure) }
         if failure != nil { stopCatchingUp() }
@@ -156,7 +162,7 @@ final class ChangeStream {
         let (maker, token) = (maker, read)
         let (changes, documents) =
             maker.options.shape.after == .updateLookup ? try await lookUp(changes, context) : (changes, [:])
-        let made = try await router.hereOrApart(context) { maker.make(of: changes, documents: documents, after: token) }
+        let made = try await work.offloadIfLong(context) { maker.make(of: changes, documents: documents, after: token) }
         given = token
         events += made.events
         failure = failure ?? made.failure
@@ -171,18 +177,42 @@ final class ChangeStream {
         -> ([Change], [Int: Document])
     {
         let maker = maker
-        let wanted = try await router.hereOrApart(context) {
+        let wanted = try await work.offloadIfLong(context) {
             all.indices.filter { all[$0].needsLookup(maker.options.shape) && maker.mayWant(all[$0]) }
         }
         var count = all.count
         while true {
             let changes = wanted.filter { $0 < count }.map { ($0, all[$0]) }
-            if let documents = try await router.documents(of: changes, context.timeAlone) {
+            if let documents = try await documents(of: changes, context.timeAlone) {
                 return (Array(all.prefix(count)), documents)
             }
             guard count > 1 else { throw QueryError(.exceededMemoryLimit, "there is no memory to look a document up") }
             count /= 2
         }
+    }
+
+    /// The documents that changes were about, as they are now, by the changes' numbers; nil when they are too large.
+    private func documents(
+        of changes: [(number: Int, change: Change)], _ context: CommandContext
+    ) async throws(QueryError) -> [Int: Document]? {
+        var found: [Int: Document] = [:]
+        let collections = Dictionary(grouping: changes, by: \.change.origin.namespace)
+        for (namespace, changes) in collections.sorted(by: { $0.value[0].number < $1.value[0].number }) {
+            guard try await catalog.lookUp(namespace, context)?.isView == false else { continue }
+            let keys = changes.map { $0.change.event["documentKey"]?.asDocument ?? Document() }
+            let filter: Document = ["_id": ["$in": .array(BSONArray(keys.compactMap { $0["_id"] }))]]
+            let query = MergeExecution.ForeignQuery(
+                number: 0, collection: namespace.collection, pipeline: [["$match": .document(filter)]], variables: [:],
+                collation: ["locale": "simple"], takesPieces: false)
+            let source = JoinSource(pipelines: pipelines, database: namespace.database)
+            guard let documents = try await source.documents(for: query, depth: 1, context) else {
+                return nil
+            }
+            let byKey = Dictionary(documents.map { (["_id": $0["_id"] ?? .null] as Document, $0) }) { first, _ in first
+            }
+            for (key, change) in zip(keys, changes) { found[change.number] = byKey[key] }
+        }
+        return found
     }
 
     // MARK: - Waiting
@@ -199,7 +229,7 @@ final class ChangeStream {
     private func setTimer() {
         let end = waitsUntil
         timerAt = end
-        router.clock.schedule(afterNanoseconds: end - min(end, router.clock.nanoseconds)) { [weak self] in
+        clock.schedule(afterNanoseconds: end - min(end, clock.nanoseconds)) { [weak self] in
             guard let self, timerAt == end else { return }
             timerAt = nil
             if waitsUntil <= end { wake() } else if waiter != nil { setTimer() }

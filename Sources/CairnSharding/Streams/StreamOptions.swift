@@ -70,11 +70,7 @@ struct StreamOptions: Sendable {
     }
 
     private mutating func take(_ name: String, _ value: Value) throws(QueryError) {
-        func wrong(_ type: String) -> QueryError {
-            QueryError(
-                .typeMismatch,
-                "BSON field '$changeStream.\(name)' is the wrong type '\(value.type.alias)', expected type '\(type)'")
-        }
+        func wrong(_ type: String) -> QueryError { .wrongType("$changeStream.\(name)", value, type) }
         func image(none: String, of allowed: [Image]) throws(QueryError) -> Image {
             guard let text = value.stringValue else { throw wrong("string") }
             if text == none { return .none }

@@ -4,32 +4,32 @@ import CairnQuery
 extension GroupCaller {
     typealias Answer = (result: GroupResult, node: NodeID)
 
-    func ask(_ questions: [Question], in transaction: RouterTransaction, _ context: CommandContext) async -> [Answer] {
+    func ask(_ calls: [GroupCall], in transaction: RouterTransaction, _ context: CommandContext) async -> [Answer] {
         var plain = context
         plain.transaction = nil
-        // The catalog is read as it is now; `Router.catalogued` and `confirmMissing` see to it that this does no harm.
-        let places = questions.indices.filter {
-            questions[$0].request.operation.isStatement && questions[$0].group != .meta
+        // The catalog is read as it is now; `Catalog.lookUp` and `confirmMissing` see to it that this does no harm.
+        let places = calls.indices.filter {
+            calls[$0].request.operation.isStatement && calls[$0].group != .meta
         }
-        guard !places.isEmpty else { return await askNoting(questions, plain) }
+        guard !places.isEmpty else { return await askNoting(calls, plain) }
         do throws(QueryError) {
             guard transaction.isOpen else { throw transaction.refusal }
-            try await takeSnapshot(for: places.map { questions[$0] }, of: transaction, plain)
+            try await takeSnapshot(for: places.map { calls[$0] }, of: transaction, plain)
         } catch {
             note(error, in: transaction)
-            return questions.map { _ in (.failure(.error(error)), NodeID(rawValue: 0)) }
+            return calls.map { _ in (.failure(.error(error)), NodeID(rawValue: 0)) }
         }
-        return await ask(questions, marking: places, as: transaction, plain)
+        return await ask(calls, marking: places, as: transaction, plain)
     }
 
     /// - Parameter context: without the transaction.
     func ask(
-        _ questions: [Question], marking places: [Int], as transaction: RouterTransaction, _ context: CommandContext
+        _ calls: [GroupCall], marking places: [Int], as transaction: RouterTransaction, _ context: CommandContext
     ) async -> [Answer] {
-        var questions = questions
-        for place in places { mark(&questions[place], as: transaction) }
-        let answers = await askNoting(questions, context)
-        for place in places { note(answers[place].result, to: questions[place], in: transaction) }
+        var calls = calls
+        for place in places { mark(&calls[place], as: transaction) }
+        let answers = await askNoting(calls, context)
+        for place in places { note(answers[place].result, to: calls[place], in: transaction) }
         return answers
     }
 
@@ -49,32 +49,32 @@ extension GroupCaller {
     /// As ``start(_:_:completion:)``, within a transaction if there is one; see ``mayAskAtOnce(about:_:in:)``.
     @inline(__always)
     func start(
-        _ question: Question, _ context: CommandContext, in transaction: RouterTransaction?,
+        _ call: GroupCall, _ context: CommandContext, in transaction: RouterTransaction?,
         completion: @escaping (GroupResult) -> Void
     ) {
-        guard let transaction else { return start(question, context, completion: completion) }
-        _ = startNoting(question, context, in: transaction) { result, _ in completion(result) }
+        guard let transaction else { return start(call, context, completion: completion) }
+        _ = startNoting(call, context, in: transaction) { result, _ in completion(result) }
     }
 
     /// The same for ``startNoting(_:_:completion:)``.
     func startNoting(
-        _ question: Question, _ context: CommandContext, in transaction: RouterTransaction?,
+        _ call: GroupCall, _ context: CommandContext, in transaction: RouterTransaction?,
         completion: @escaping (GroupResult, NodeID) -> Void
     ) -> (() -> Void)? {
-        guard let transaction else { return startNoting(question, context, completion: completion) }
-        var marked = question
+        guard let transaction else { return startNoting(call, context, completion: completion) }
+        var marked = call
         mark(&marked, as: transaction)
         return startNoting(marked, context) { [self] result, node in
-            note(result, to: question, in: transaction)
+            note(result, to: call, in: transaction)
             completion(result, node)
         }
     }
 
-    /// Makes a question one of the transaction, which notes where it may leave something.
-    private func mark(_ question: inout Question, as transaction: RouterTransaction) {
-        let (group, isWrite) = (question.group, question.request.operation.isWrite)
-        question.request.transaction = transaction.mark(for: group)
-        question.request.readVersion = nil
+    /// Makes a request one of the transaction, which notes where it may leave something.
+    private func mark(_ call: inout GroupCall, as transaction: RouterTransaction) {
+        let (group, isWrite) = (call.group, call.request.operation.isWrite)
+        call.request.transaction = transaction.mark(for: group)
+        call.request.readVersion = nil
         if isWrite { transaction.state.hasWrites = true }
         if isWrite || transaction.isSerializable, transaction.state.workspaces[group] == nil {
             transaction.state.workspaces[group] = 0
@@ -82,20 +82,20 @@ extension GroupCaller {
     }
 
     /// Takes in what a group's answer says of the transaction.
-    private func note(_ result: GroupResult, to question: Question, in transaction: RouterTransaction) {
+    private func note(_ result: GroupResult, to call: GroupCall, in transaction: RouterTransaction) {
         do throws(QueryError) {
             guard let mark = try result.reply().transaction else { return }
             // What its client writes later, through any router, is not to be in the snapshot.
             if let snapshot = mark.snapshot { hear(snapshot) }
             if transaction.state.snapshot == nil { transaction.state.snapshot = mark.snapshot }
-            if mark.workspace != 0 { transaction.state.workspaces[question.group] = mark.workspace }
-            if let used = question.descriptor {
-                transaction.state.collections[Namespace(trusted: used.database, used.name)] = used.id
+            if mark.workspace != 0 { transaction.state.workspaces[call.group] = mark.workspace }
+            if let used = call.descriptor {
+                transaction.state.collections[Namespace(used)] = used.id
             }
         } catch {
             // A group that goes by a newer descriptor holds nothing of the statement, and would refuse the commit.
-            if error.isStale, transaction.state.workspaces[question.group] == 0 {
-                transaction.state.workspaces[question.group] = nil
+            if error.isStale, transaction.state.workspaces[call.group] == 0 {
+                transaction.state.workspaces[call.group] = nil
                 if transaction.state.workspaces.isEmpty { transaction.state.hasWrites = false }
             }
             note(error, in: transaction)
@@ -104,18 +104,18 @@ extension GroupCaller {
 
     /// One group chooses the snapshot as it answers. Several have to agree on it first.
     private func takeSnapshot(
-        for questions: [Question], of transaction: RouterTransaction, _ context: CommandContext
+        for calls: [GroupCall], of transaction: RouterTransaction, _ context: CommandContext
     ) async throws(QueryError) {
-        let descriptor = questions[0].descriptor
+        let descriptor = calls[0].descriptor
         let since = descriptor?.readableSince ?? .zero
-        let places = questions.map { (group: $0.group, collection: $0.request.collection) }
+        let places = calls.map { (group: $0.group, collection: $0.request.collection) }
         let snapshotOrTime = transaction.state.snapshot ?? time
         let uncovered = places.filter { !transaction.isCovered($0.collection, in: $0.group, by: snapshotOrTime) }
         if let snapshot = transaction.state.snapshot {
             guard uncovered.isEmpty else { throw try await refusal(of: snapshot, lacking: uncovered, context) }
         } else {
             // A group chooses none that is older than this router's time.
-            if hear(since), questions.count == 1, uncovered.isEmpty { return }
+            if hear(since), calls.count == 1, uncovered.isEmpty { return }
             let promised = try await highestPromise(of: places, context)
             transaction.state.snapshot = promised
             // A promise waits for the commits that are staged in its collection, and says nothing of the others.
@@ -154,12 +154,25 @@ extension GroupCaller {
     func highestPromise(
         of places: [(group: GroupID, collection: CollectionID)], _ context: CommandContext
     ) async throws(QueryError) -> Version {
-        let questions = places.map { Question($0.group, GroupRequest(.promiseReadVersion, collection: $0.collection)) }
-        var highest = Version.zero
-        for reply in try await ask(questions, context).replies() {
-            highest = max(highest, try PromiseReply(reply.body).promised())
+        try await promises(of: places, context).max() ?? .zero
+    }
+
+    /// For each group a version above all that it has acknowledged: the same for all, where they can agree.
+    func agreedVersions(of groups: [GroupID], for collection: CollectionID, _ context: CommandContext)
+        async throws(QueryError) -> [Version]
+    {
+        let promised = try await promises(of: groups.map { ($0, collection) }, context)
+        return ReadVersions.agreed(from: promised).map { version in promised.map { _ in version } } ?? promised
+    }
+
+    /// For each group a version above all that it has written.
+    func promises(
+        of places: [(group: GroupID, collection: CollectionID)], _ context: CommandContext
+    ) async throws(QueryError) -> [Version] {
+        let calls = places.map { GroupCall($0.group, GroupRequest(.promiseReadVersion, collection: $0.collection)) }
+        return try await ask(calls, context).replies().map { (reply) throws(QueryError) in
+            try PromiseReply(reply.body).promised()
         }
-        return highest
     }
 
     private func note(_ error: QueryError, in transaction: RouterTransaction) {

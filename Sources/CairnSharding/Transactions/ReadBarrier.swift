@@ -34,7 +34,6 @@ final class ReadBarrier {
 
     private let caller: GroupCaller
     private let clock: any RouterClock
-    private var groups: [GroupID]
     /// Those who came after the round under way had begun.
     private var waiting: [(Acknowledged) -> Void] = []
     private var isAsking = false
@@ -44,13 +43,7 @@ final class ReadBarrier {
     /// Those whose versions were too far ahead for others to follow.
     private var ahead: Set<GroupID> = []
 
-    init(_ caller: GroupCaller, _ clock: any RouterClock, layout: ClusterLayout) {
-        self.caller = caller
-        self.clock = clock
-        groups = layout.groups.map(\.id)
-    }
-
-    func adopt(_ layout: ClusterLayout) { groups = layout.groups.map(\.id) }
+    init(_ caller: GroupCaller) { (self.caller, clock) = (caller, caller.clock) }
 
     /// Waits for a round that begins after this call. The router's time is then at or above the versions of all groups
     /// that are not far ahead.
@@ -65,7 +58,7 @@ final class ReadBarrier {
         if let limit = context.limit, case let now = clock.nanoseconds, limit < now + 2 * Self.patienceNanoseconds {
             clock.schedule(afterNanoseconds: max(limit, now) - now) { answer(Acknowledged()) }
         }
-        guard let acknowledged = await awaited.result(isInterruptible: true) else { throw Router.interrupted }
+        guard let acknowledged = await awaited.result(isInterruptible: true) else { throw .interruption }
         return acknowledged
     }
 
@@ -74,7 +67,7 @@ final class ReadBarrier {
         guard isAsking else { return }
         rounds += 1
         let (served, doubted) = (exchange(&waiting, with: []), silent.union(ahead))
-        let asked = groups.filter { !silent.contains($0) }
+        let asked = caller.layout.groups.map(\.id).filter { !silent.contains($0) }
         let request = GroupRequest(
             .stagedHorizon, collection: .system, body: HorizonBody(doubting: doubted.sorted()).document)
         let context = CommandContext(deadline: clock.nanoseconds + Self.patienceNanoseconds)
@@ -87,7 +80,7 @@ final class ReadBarrier {
             beginRound()
         }
         for group in asked {
-            caller.start(Question(group, request), context) { [self] result in
+            caller.start(GroupCall(group, request), context) { [self] result in
                 defer { countDown() }
                 let state = (try? result.get()).map(AppliedState.init)
                 if !note(state, of: group), !doubted.contains(group) { isOutdated = true }
@@ -116,12 +109,12 @@ final class ReadBarrier {
 
     /// Asks a silent group until it answers, for as long as there are rounds.
     private func probe(_ group: GroupID) {
-        let question = Question(group, GroupRequest(.stagedHorizon, collection: .system))
+        let call = GroupCall(group, GroupRequest(.stagedHorizon, collection: .system))
         // Later, so that a refusal which comes at once leads to no recursion.
         clock.schedule(afterNanoseconds: Self.patienceNanoseconds / 100) { [weak self, rounds] in
             guard let self else { return }
             let context = CommandContext(deadline: clock.nanoseconds + 10 * Self.patienceNanoseconds)
-            caller.start(question, context) { [weak self] result in
+            caller.start(call, context) { [weak self] result in
                 guard let self else { return }
                 if case .failure = result, self.rounds > rounds { return probe(group) }
                 silent.remove(group)

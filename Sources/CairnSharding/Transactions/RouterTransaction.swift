@@ -76,7 +76,19 @@ final class RouterTransaction: @unchecked Sendable {
     }
 
     func created(_ namespace: Namespace) -> CollectionDescriptor? {
-        state.created.first { Namespace(trusted: $0.database, $0.name) == namespace }
+        state.created.first { Namespace($0) == namespace }
+    }
+
+    static let createdMax = 100
+
+    /// Notes a collection that only the transaction has until it commits.
+    func keep(_ descriptor: CollectionDescriptor) throws(QueryError) {
+        var created = state.created.filter { $0.id != descriptor.id }
+        guard created.count < Self.createdMax else {
+            throw QueryError(.transactionTooLarge, "a transaction may make \(Self.createdMax) collections")
+        }
+        created.append(descriptor)
+        state.created = created
     }
 
     /// Whether a read at `version` finds all that a group had acknowledged in a collection when this began.

@@ -28,8 +28,7 @@ struct BulkOperation: Hashable {
 
     init(_ document: Document, index: Int) throws(QueryError) {
         guard let first = document.first, let kind = Kind(rawValue: first.name.string) else {
-            throw QueryError(
-                .badValue, "BulkWrite ops entry \(index) must begin with 'insert', 'update' or 'delete'")
+            throw QueryError(.badValue, "BulkWrite ops entry \(index) must begin with 'insert', 'update' or 'delete'")
         }
         guard let namespace = first.value.asInt64Exactly.flatMap({ Int(exactly: $0) }), namespace >= 0 else {
             throw QueryError(
@@ -42,16 +41,13 @@ struct BulkOperation: Hashable {
         for element in document.dropFirst() {
             let name = element.name.string
             guard let field = Self.fields[kind]![name] else {
-                throw QueryError(
-                    .unknownField, "BSON field 'bulkWrite.\(kind.rawValue).\(name)' is an unknown field.")
+                throw QueryError(.unknownField, "BSON field 'bulkWrite.\(kind.rawValue).\(name)' is an unknown field.")
             }
             if field != "multi" || kind == .update { builder.append(field, element.value) }
         }
         func require(_ names: String...) throws(QueryError) {
             for name in names where document[name] == nil {
-                throw QueryError(
-                    .missingRequiredField,
-                    "BSON field 'bulkWrite.\(kind.rawValue).\(name)' is missing but a required field")
+                throw .missing("bulkWrite.\(kind.rawValue).\(name)")
             }
         }
         isMulti = document.flag("multi") ?? false
@@ -75,11 +71,11 @@ struct BulkOperation: Hashable {
             builder.append("limit", .int32(isMulti ? 0 : 1))
             statement = builder.finish()
         }
-        guard statement.byteCount <= Router.documentBytesMax + 16_384 else {
+        guard statement.byteCount <= WriteCommand.documentBytesMax + 16_384 else {
             throw QueryError(
                 .bsonObjectTooLarge,
                 "BulkWrite ops entry \(index) is too large: \(statement.byteCount) bytes, the limit is "
-                    + "\(Router.documentBytesMax)")
+                    + "\(WriteCommand.documentBytesMax)")
         }
     }
 }
@@ -89,31 +85,24 @@ struct BulkRequest {
     let operations: [BulkOperation]
     let namespaces: [Namespace]
     let statementIDs: [Int32]
-    let isOrdered: Bool
     let onlyErrors: Bool
-    private(set) var options: WriteOptions
+    private(set) var write: WriteCommand
+
+    var isOrdered: Bool { write.isOrdered }
 
     init(_ command: ClientCommand) throws(QueryError) {
         for element in command.body where command.declaration?.specification.takes(element.name.string) == false {
             throw QueryError(.unknownField, "BSON field 'bulkWrite.\(element.name)' is an unknown field.")
         }
-        let documents = try Self.list("ops", of: command)
-        guard (1...Router.statementsMax).contains(documents.count) else {
-            throw QueryError(
-                .invalidLength,
-                "Write batch sizes must be between 1 and \(Router.statementsMax). Got \(documents.count) operations.")
-        }
+        let documents = try command.statements(in: "ops")
         var namespaces: [Namespace] = []
         var named: Set<Namespace> = []
-        for information in try Self.list("nsInfo", of: command) {
+        for information in try command.documents(in: "nsInfo") {
             if information["encryptionInformation"] != nil {
                 throw QueryError(
                     .commandNotSupported, "'encryptionInformation' is not supported by this version of Cairn")
             }
-            guard let name = try information.string("ns") else {
-                throw QueryError(
-                    .missingRequiredField, "BSON field 'bulkWrite.nsInfo.ns' is missing but a required field")
-            }
+            guard let name = try information.string("ns") else { throw .missing("bulkWrite.nsInfo.ns") }
             let namespace = try Namespace(parsing: name)
             guard named.insert(namespace).inserted else {
                 throw QueryError(.badValue, "BulkWrite nsInfo names \(namespace) twice")
@@ -137,19 +126,10 @@ struct BulkRequest {
         }
         self.operations = operations
         self.namespaces = namespaces
-        statementIDs = try Router.statementIDs(of: command, count: operations.count)
-        isOrdered = command.body.flag("ordered") ?? true
+        statementIDs = try command.statementIDs(count: operations.count)
         onlyErrors = command.body.flag("errorsOnly") ?? false
-        options = WriteOptions(command.body)
-        options.wantsEach = true
-    }
-
-    private static func list(_ name: String, of command: ClientCommand) throws(QueryError) -> [Document] {
-        if let sequence = command.sequences.first(where: { $0.name == name }) { return sequence.documents }
-        guard let list = try command.body.list(name) else {
-            throw QueryError(.missingRequiredField, "BSON field 'bulkWrite.\(name)' is missing but a required field")
-        }
-        return try list.documents(of: name)
+        write = WriteCommand(command, statementsIn: "ops")
+        write.wantsEach = true
     }
 
     /// Under which part of the numbered write an insertion is remembered. In order, insertions between other

@@ -6,35 +6,31 @@ import CairnQuery
 /// Operations are carried out as `insert`, `update` and `delete` would: in order, neighbours of one kind in one
 /// collection together; without an order all of one kind in one collection together. What came of each is read through
 /// a cursor.
-extension Router {
+extension Writes {
     func bulkWrite(_ command: ClientCommand) async throws(QueryError) -> Document {
-        let request = try await apartIfMany(command) { () throws(QueryError) in try BulkRequest(command) }
-        let variables = try await variables(of: command)
-        let writer = BulkWriter(
-            router: self, request: request,
-            variables: variables, command.context)
+        let request = try await work.offloadIfMany(command.statementCount, command.context) { () throws(QueryError) in
+            try BulkRequest(command)
+        }
+        let variables = try await lets.evaluate(command)
+        let writer = BulkWriter(self, request, variables: variables, command.context)
         try await writer.run()
-        let cursor = try cursor(over: try await writer.replies(), namespace: "admin.$cmd.bulkWrite")
-        let batchSize = try command.body.nested("cursor")?.count("batchSize")
-        let first = try await firstReply(
-            cursor, batchSize: batchSize.map { Int(clamping: $0) } ?? .max, isSingleBatch: false,
-            command.context)
+        let first = try await cursors.reply(listing: writer.replies(), namespace: "admin.$cmd.bulkWrite", to: command)
         var builder = DocumentBuilder()
         for element in first where element.name != "ok" { builder.append(element: element) }
         let counts = writer.counts
-        builder.append("nErrors", Router.number(counts.errors))
-        builder.append("nInserted", Router.number(counts.inserted))
-        builder.append("nMatched", Router.number(counts.matched))
-        builder.append("nModified", Router.number(counts.modified))
-        builder.append("nUpserted", Router.number(counts.upserted))
-        builder.append("nDeleted", Router.number(counts.deleted))
+        builder.append("nErrors", Reply.number(counts.errors))
+        builder.append("nInserted", Reply.number(counts.inserted))
+        builder.append("nMatched", Reply.number(counts.matched))
+        builder.append("nModified", Reply.number(counts.modified))
+        builder.append("nUpserted", Reply.number(counts.upserted))
+        builder.append("nDeleted", Reply.number(counts.deleted))
         builder.append("ok", .double(1))
         return builder.finish()
     }
 }
 
 /// Carries the operations of one `bulkWrite` through.
-private final class BulkWriter {
+private final class BulkWriter: CatalogClient {
     struct Counts {
         var errors: Int64 = 0
         var inserted: Int64 = 0
@@ -44,20 +40,18 @@ private final class BulkWriter {
         var deleted: Int64 = 0
     }
 
-    private let router: Router
+    private let writes: Writes
     private let request: BulkRequest
     private let variables: Document?
-    private let options: WriteOptions
     private let context: CommandContext
 
     private(set) var counts = Counts()
     private var results: [(index: Int, reply: Document)] = []
 
-    init(router: Router, request: BulkRequest, variables: Document?, _ context: CommandContext) {
-        self.router = router
-        self.request = request
-        self.variables = variables
-        options = request.options
+    var catalog: Catalog { writes.catalog }
+
+    init(_ writes: Writes, _ request: BulkRequest, variables: Document?, _ context: CommandContext) {
+        (self.writes, self.request, self.variables) = (writes, request, variables)
         // Its deadline is none or the client's, and holds for statements about many documents too.
         var limited = context
         limited.limit = context.deadline
@@ -66,14 +60,14 @@ private final class BulkWriter {
 
     /// What the cursor gives out, in the order of the operations.
     func replies() async throws(QueryError) -> [Document] {
-        try await router.apartIfMany(results.count) { [results] in results.sorted { $0.index < $1.index }.map(\.reply) }
+        try await work.offloadIfMany(results.count) { [results] in results.sorted { $0.index < $1.index }.map(\.reply) }
     }
 
     func run() async throws(QueryError) {
-        let batches = try await router.apartIfMany(request.operations.count) { [request] in request.batches }
-        var turnBegan = router.clock.nanoseconds
+        let batches = try await work.offloadIfMany(request.operations.count) { [request] in request.batches }
+        var sliceBegan = clock.nanoseconds
         for batch in batches {
-            try await router.makeWay(since: &turnBegan)
+            try await work.yield(since: &sliceBegan)
             do throws(QueryError) {
                 switch batch[0].kind {
                 case .insert: try await insert(batch)
@@ -81,9 +75,9 @@ private final class BulkWriter {
                 }
             } catch {
                 // The cluster's trouble is the command's; what is wrong with a collection is the operation's.
-                if Router.isRetryable(error) { throw error }
+                if error.isRetryable { throw error }
                 for operation in request.isOrdered ? Array(batch.prefix(1)) : batch {
-                    fail(operation, Router.writeError(operation.index, error))
+                    fail(operation, Reply.writeError(operation.index, error))
                 }
             }
             if request.isOrdered, counts.errors > 0 { return }
@@ -91,28 +85,24 @@ private final class BulkWriter {
     }
 
     private func insert(_ operations: [BulkOperation]) async throws(QueryError) {
-        let stamp = context.session ?? router.caller.takeSession()
-        defer { if context.session == nil { router.caller.giveBack(stamp) } }
-        var batch = try await router.insertBatch(
+        let tries = WriteTries(catalog, request.namespaces[operations[0].namespace], session: context.session)
+        defer { tries.end() }
+        var batch = try await writes.insertBatch(
             operations.map(\.statement), statementIDs: operations.map { request.statementIDs[$0.index] },
-            of: context.session, options)
+            of: context.session, request.write)
         if request.isOrdered { batch.part = request.part(of: operations[0]) }
-        let writer = InsertWriter(
-            router: router, namespace: request.namespaces[operations[0].namespace], batch: batch, stamp: stamp,
-            mayBeRetry: context.session != nil, options: options, context)
-        try await writer.run(ordered: request.isOrdered)
+        let writer = InsertWriter(batch, request.write, tries, context)
+        try await writer.run()
         counts.inserted += Int64(writer.stored)
         settle(operations, writer.errors.map { (operations[$0.index].index, $0.error) }) { _ in ["n": 1] }
     }
 
     private func change(_ operations: [BulkOperation]) async throws(QueryError) {
-        let stamp = context.session ?? router.caller.takeSession()
-        defer { if context.session == nil { router.caller.giveBack(stamp) } }
+        let tries = WriteTries(catalog, request.namespaces[operations[0].namespace], session: context.session)
+        defer { tries.end() }
         let kind = operations[0].kind
         let writer = StatementWriter(
-            router: router, operation: kind == .update ? .update : .delete,
-            namespace: request.namespaces[operations[0].namespace], stamp: stamp, mayBeRetry: context.session != nil,
-            variables: variables, options: options, context)
+            kind == .update ? .update : .delete, request.write, variables: variables, tries, writes.search, context)
         var statements: [WriteStatement] = []
         for operation in operations {
             statements.append(
@@ -122,7 +112,7 @@ private final class BulkWriter {
                     isUpsert: operation.statement.flag("upsert") ?? false,
                     collation: try operation.statement.givenCollation()))
         }
-        try await writer.run(statements, ordered: request.isOrdered)
+        try await writer.run(statements)
         let outcome = writer.outcome
         var upserted: [Int: Value] = [:]
         for (index, id) in outcome.upserted { upserted[index] = id }
@@ -135,8 +125,8 @@ private final class BulkWriter {
         }
         settle(operations, outcome.errors) { operation in
             let each = outcome.each[operation.index] ?? (0, 0)
-            var reply: Document = ["n": Router.number(each.matched)]
-            if kind == .update { reply.set("nModified", Router.number(each.modified)) }
+            var reply: Document = ["n": Reply.number(each.matched)]
+            if kind == .update { reply.set("nModified", Reply.number(each.modified)) }
             if let id = upserted[operation.index] { reply.set("upserted", ["_id": id]) }
             return reply
         }

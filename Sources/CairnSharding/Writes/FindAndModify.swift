@@ -2,12 +2,12 @@ import CairnBSON
 import CairnQuery
 
 /// `findAndModify`: by the one chunk that can have the document, or as a ``SingleChange``.
-extension Router {
+extension Writes {
     func findAndModify(_ command: ClientCommand) async throws(QueryError) -> Document {
-        let namespace = try namespace(of: command)
-        try refuseCatalogWrite(namespace)
+        let namespace = try command.namespace()
+        try namespace.checkWritable()
         let context = command.context
-        let variables = try await variables(of: command)
+        let variables = try await lets.evaluate(command)
         var command = command
         if let variables { command.body.set("let", .document(variables)) }
         let filter = try command.body.nested("query") ?? Document()
@@ -32,34 +32,33 @@ extension Router {
                 "Cannot specify both new=true and remove=true; 'remove' always returns the deleted document")
         }
         let statementID = try command.body.integer("stmtId").flatMap(Int32.init(exactly:)) ?? 0
-        let stamp = command.session ?? caller.takeSession()
-        defer { if command.session == nil { caller.giveBack(stamp) } }
+        let tries = WriteTries(catalog, namespace, session: command.session)
+        defer { tries.end() }
 
         let change = SingleChange(
             filter: filter, sort: sort, hint: command.body["hint"], collation: given, variables: variables,
-            upsert: isUpsert ? update : nil, stamp: stamp, statementID: statementID)
+            upsert: isUpsert ? update : nil, stamp: tries.stamp, statementID: statementID)
         let asked = command.body
         var answer = FindAndModifyReply(matched: 0, isRemove: removes)
-        let earlier = EarlierTries(self, namespace, stamp, mayBeRetry: command.session != nil)
         func recall(_ present: CollectionDescriptor?) async throws(QueryError) -> Bool {
-            try await earlier.meet(present, context) { [(0, [statementID])] }
-            guard let result = earlier.take(statementID) else { return false }
+            try await tries.meet(present, context) { [(0, [statementID])] }
+            guard let result = tries.take(statementID) else { return false }
             answer = FindAndModifyReply(
-                matched: result.matched, isRemove: removes, upserted: result.upserted, image: earlier.image)
+                matched: result.matched, isRemove: removes, upserted: result.upserted, image: tries.image)
             return true
         }
-        let done: Void? = try await withOwners(of: namespace, creates: isUpsert, context) {
+        let done: Void? = try await catalog.withOwners(of: namespace, creates: isUpsert, context) {
             (descriptor, isRepeated) async throws(QueryError) in
             if try await recall(descriptor) { return }
             func ask(_ chunk: ChunkReference, _ body: Document, _ attempt: UInt64?) async throws(QueryError) {
-                let question = Question(.findAndModify, to: chunk, of: descriptor, body: body)
-                let result = await caller.ask(question.numbered(stamp, [statementID], attempt: attempt), context)
+                let call = GroupCall(.findAndModify, to: chunk, of: descriptor, body: body)
+                let result = await caller.ask(call.numbered(tries.stamp, [statementID], attempt: attempt), context)
                 answer = FindAndModifyReply(try result.reply().body)
             }
-            if let chunk = try await owner(for: filter, given, in: descriptor, context) {
+            if let chunk = try await work.owner(for: filter, given, in: descriptor, context) {
                 return try await ask(chunk, asked, nil)
             }
-            try await self.change(change, in: descriptor, isRepeated: isRepeated, context) {
+            try await search.change(change, in: descriptor, isRepeated: isRepeated, context) {
                 (step, chunk, attempt) async throws(QueryError) in
                 var body = asked
                 switch step {

@@ -31,9 +31,9 @@ extension GroupReply {
     }
 }
 
-extension Router {
+extension GroupCaller {
     /// A reply with the version of its command's last change; without one, the server puts its own time there.
-    func reply(_ reply: Document, changedAt version: Version?) -> Document {
+    func dating(_ reply: Document, changedAt version: Version?) -> Document {
         // `$clusterTime` is the router's time, and must not be behind.
         guard let version, version != .zero, version <= time else { return reply }
         return reply.appending("operationTime", .timestamp(Timestamp(version)))

@@ -35,7 +35,29 @@ struct SingleChange {
     static let racesMax = 100
 }
 
-extension Router {
+/// Finds the group for a write whose filter does not name one.
+struct DocumentSearch: CatalogClient {
+    let catalog: Catalog
+    let ids: ObjectIDs
+
+    /// The `_id` that the document of an upsert will have: what filter or update say, or a new one.
+    func upsertID(
+        filter: Document, update: Value?, variables: Document?, _ context: CommandContext
+    ) async throws(QueryError) -> Value {
+        let named = try await work.offloadIfLong(reading: filter.byteCount, context) { () throws(QueryError) in
+            let environment = QueryContext(variables: variables?.map { ($0.name.string, $0.value) } ?? [])
+            return try Filter(parsing: filter, context: environment).idEquality
+        }
+        if let named { return named }
+        if case .document(let update)? = update {
+            if let id = update["_id"] { return id }
+            for name in ["$set", "$setOnInsert"] {
+                if case .document(let fields)? = update[name], let id = fields["_id"] { return id }
+            }
+        }
+        return .objectID(ids.next())
+    }
+
     /// Finds one document and has it changed, with the owners that `descriptor` names.
     ///
     /// - Parameters:
@@ -48,8 +70,8 @@ extension Router {
     ) async throws(QueryError) {
         var claim: Claim?
         // A second try in a transaction finds the same document, or the first try's group has aborted it.
-        if context.transaction == nil, context.session != nil || isRepeated || hasFormerWrites(descriptor) {
-            let (new, executed) = try await self.claim(
+        if context.transaction == nil, context.session != nil || isRepeated || descriptor.hasFormerWrites(by: clock) {
+            let (new, executed) = try await caller.claim(
                 change.stamp, statementID: change.statementID, part: change.part, of: descriptor, context)
             if let executed, try await carryOut(.recall(executed.result), executed.chunk, new.attempt) { return }
             claim = new
@@ -71,7 +93,7 @@ extension Router {
         }
         guard let update = change.upsert else { return }
         let id = try await upsertID(filter: change.filter, update: update, variables: change.variables, context)
-        let chunk = Targeting.owner(of: id, in: descriptor)
+        let chunk = ShardKey.owner(of: id, in: descriptor)
         _ = try await carryOut(.upsert(filter: change.filter.and(id: id)), chunk, claim?.attempt)
     }
 
@@ -79,9 +101,9 @@ extension Router {
     /// it.
     private func firstMatch(
         _ change: SingleChange, _ collation: Collation?, in descriptor: CollectionDescriptor,
-        confirming confirmations: [Question], _ context: CommandContext
+        confirming confirmations: [GroupCall], _ context: CommandContext
     ) async throws(QueryError) -> (chunk: ChunkReference, id: Value)? {
-        let targets = try await targets(for: change.filter, in: descriptor, collation, context)
+        let targets = try await work.targets(for: change.filter, in: descriptor, collation, context)
         let order: SortSpecification =
             if let sort = change.sort, !sort.isEmpty { try .init(parsing: sort, collation: collation) } else {
                 try .byID
@@ -89,12 +111,12 @@ extension Router {
         var body = FindBody(filter: change.filter, projection: change.sort == nil ? ["_id": 1] : nil, first: 1)
         (body.sort, body.hint) = (change.sort, change.hint)
         (body.collation, body.variables) = (change.collation, change.variables)
-        let questions = await questions(.find, body, to: targets, of: descriptor)
-        let replies = try await caller.ask(questions + confirmations, context).replies()
+        let calls = await work.calls(.find, body, to: targets, of: descriptor)
+        let replies = try await caller.ask(calls + confirmations, context).replies()
         let firsts = zip(targets.chunks, replies).compactMap { chunk, reply in
             reply.documents.first.map { (chunk: chunk, document: $0) }
         }
-        let best = try await hereOrApart(context) { () throws(QueryError) in
+        let best = try await work.offloadIfLong(context) { () throws(QueryError) in
             var best = firsts.first
             for next in firsts.dropFirst() where try order.compare(next.document, best!.document) < 0 { best = next }
             return best

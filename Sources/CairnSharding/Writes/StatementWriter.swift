@@ -6,47 +6,45 @@ import CairnQuery
 /// A statement about one `_id` goes to the group that owns it; neighbours with the same group go together, and in an
 /// unordered command all such statements go out at once. One about all matching documents goes to every group. One
 /// about *one* document that is not named by its `_id` is a ``SingleChange``.
-final class StatementWriter {
-    private let router: Router
+final class StatementWriter: CatalogClient {
+    let catalog: Catalog
+    private let search: DocumentSearch
     private let operation: GroupOperation
-    private let namespace: Namespace
-    private let stamp: SessionStamp
     private var context: CommandContext
     /// Values, no expressions: the groups take them as they are.
     private let variables: Document?
-    private let options: WriteOptions
-    private let earlier: EarlierTries
+    private let write: WriteCommand
+    private let tries: WriteTries
     private var statements: [WriteStatement] = []
     private var descriptor: CollectionDescriptor?
-    private var turnBegan: UInt64 = 0
+    private var sliceBegan: UInt64 = 0
 
     private(set) var outcome = WriteOutcome()
 
+    private var namespace: Namespace { tries.namespace }
+    private var stamp: SessionStamp { tries.stamp }
+
     init(
-        router: Router, operation: GroupOperation, namespace: Namespace, stamp: SessionStamp, mayBeRetry: Bool,
-        variables: Document?, options: WriteOptions, _ context: CommandContext
+        _ operation: GroupOperation, _ write: WriteCommand, variables: Document?, _ tries: WriteTries,
+        _ search: DocumentSearch,
+        _ context: CommandContext
     ) {
-        self.router = router
-        self.options = options
-        self.operation = operation
-        self.namespace = namespace
-        self.stamp = stamp
-        self.variables = variables
-        self.context = context
-        earlier = EarlierTries(router, namespace, stamp, mayBeRetry: mayBeRetry)
+        (catalog, self.search, self.tries, self.context) = (tries.catalog, search, tries, context)
+        (self.operation, self.write, self.variables) = (operation, write, variables)
     }
 
-    func run(_ statements: [WriteStatement], ordered: Bool) async throws(QueryError) {
+    func run(_ statements: [WriteStatement]) async throws(QueryError) {
+        let ordered = write.isOrdered
         // As many documents as there are take as long as they take, and so do many statements.
         if statements.count > Int(GroupRequest.statementsOfPart) || statements.contains(where: \.isMulti) {
             context = context.unhurried
         }
         self.statements = statements
-        turnBegan = router.clock.nanoseconds
-        try router.refuseCatalogWrite(namespace)
-        descriptor = try await router.collection(namespace, context)
+        sliceBegan = clock.nanoseconds
+        try namespace.checkWritable()
+        descriptor = try await catalog.collection(namespace, context)
         if descriptor == nil, statements.contains(where: \.isUpsert) {
-            descriptor = try await router.collectionForWriting(namespace, context)
+            descriptor = try await catalog.collectionForWriting(namespace, context)
         }
         if descriptor == nil {
             try await meet(nil)
@@ -61,14 +59,14 @@ final class StatementWriter {
     /// Without a collection there is nothing to change, and a mistake is one all the same.
     private func checkAll(_ statements: [WriteStatement], ordered: Bool) async throws(QueryError) {
         for statement in statements where !ordered || outcome.errors.isEmpty {
-            try await router.makeWay(since: &turnBegan)
+            try await work.yield(since: &sliceBegan)
             if recall(statement) { continue }
             do throws(QueryError) {
-                try await router.hereOrApart(reading: statement.document.byteCount, context) {
+                try await work.offloadIfLong(reading: statement.document.byteCount, context) {
                     [operation, variables] () throws(QueryError) in try Self.check(statement, of: operation, variables)
                 }
             } catch {
-                outcome.errors.append((statement.index, Router.writeError(statement.index, error)))
+                outcome.errors.append((statement.index, Reply.writeError(statement.index, error)))
             }
         }
     }
@@ -77,7 +75,7 @@ final class StatementWriter {
         _ statement: WriteStatement, of operation: GroupOperation, _ variables: Document?
     ) throws(QueryError) {
         var context = QueryContext(variables: variables?.map { ($0.name.string, $0.value) } ?? [])
-        context.collation = try statement.collation.flatMap { (given) throws(QueryError) in try Collation.parse(given) }
+        context.collation = try Collation.parse(given: statement.collation)
         _ = try Filter(parsing: statement.filter, context: context)
         guard operation == .update, let change = statement.document["u"] else { return }
         if let constants = statement.document["c"]?.asDocument {
@@ -101,7 +99,7 @@ final class StatementWriter {
             var end = start + 1
             while end < statements.count, try await owner(of: statements[end]) == chunk {
                 end += 1
-                if end & 255 == 0 { try await router.makeWay(since: &turnBegan) }
+                if end & 255 == 0 { try await work.yield(since: &sliceBegan) }
             }
             try await send(Array(statements[start..<end]), ordered: true)
             start = end
@@ -113,7 +111,7 @@ final class StatementWriter {
         targeted.reserveCapacity(statements.count)
         var others: [WriteStatement] = []
         for statement in statements {
-            if statement.index & 255 == 255 { try await router.makeWay(since: &turnBegan) }
+            if statement.index & 255 == 255 { try await work.yield(since: &sliceBegan) }
             do throws(QueryError) {
                 if try await owner(of: statement) != nil {
                     targeted.append(statement)
@@ -121,7 +119,7 @@ final class StatementWriter {
                     others.append(statement)
                 }
             } catch {
-                outcome.errors.append((statement.index, Router.writeError(statement.index, error)))
+                outcome.errors.append((statement.index, Reply.writeError(statement.index, error)))
             }
         }
         try await send(targeted, ordered: false)
@@ -132,7 +130,7 @@ final class StatementWriter {
     private func owner(of statement: WriteStatement) async throws(QueryError) -> ChunkReference? {
         guard let descriptor else { return nil }
         if let sole = descriptor.soleOwner { return sole }
-        return try await router.owner(for: statement.filter, statement.collation, in: descriptor, context)
+        return try await work.owner(for: statement.filter, statement.collation, in: descriptor, context)
     }
 
     /// Does a round with the collection as ``descriptor`` has it, and again with a newer one while it is stale. Nothing
@@ -142,7 +140,7 @@ final class StatementWriter {
         _ round: (CollectionDescriptor, _ isRepeated: Bool) async throws(QueryError) -> Void
     ) async throws(QueryError) {
         guard descriptor != nil || creates() else { return }
-        let done: Void? = try await router.withOwners(of: namespace, known: descriptor, creates: creates(), context) {
+        let done: Void? = try await catalog.withOwners(of: namespace, known: descriptor, creates: creates(), context) {
             (present, isRepeated) async throws(QueryError) in
             try await meet(present)
             try await round(present, isRepeated)
@@ -168,17 +166,17 @@ final class StatementWriter {
 
     private func meet(_ present: CollectionDescriptor?) async throws(QueryError) {
         descriptor = present
-        try await earlier.meet(present, context) {
-            EarlierTries.parts(of: statements.map { (part: $0.part, id: $0.id) })
+        try await tries.meet(present, context) {
+            WriteTries.parts(of: statements.map { (part: $0.part, id: $0.id) })
         }
     }
 
     /// Adds what a statement has come to in a collection that had the name before, if it has begun there.
     private func recall(_ statement: WriteStatement) -> Bool {
-        guard let result = earlier.take(statement.id) else { return false }
-        let isShare = statement.isMulti && earlier.wereSpread && result.upserted == nil
+        guard let result = tries.take(statement.id) else { return false }
+        let isShare = statement.isMulti && tries.wereSharded && result.upserted == nil
         if isShare || !note(formerTry: result, of: statement) {
-            outcome.errors.append((statement.index, Router.writeError(statement.index, cutShort)))
+            outcome.errors.append((statement.index, Reply.writeError(statement.index, cutShort)))
         }
         return true
     }
@@ -196,14 +194,14 @@ final class StatementWriter {
         var pending = statements
         var sentTo = descriptor?.id
         try await withOwners(creates: pending.contains(where: \.isUpsert)) { (present, _) async throws(QueryError) in
-            if !earlier.isEmpty { pending = pending.filter { !recall($0) } }
+            if !tries.isEmpty { pending = pending.filter { !recall($0) } }
             if ordered, !outcome.errors.isEmpty { return }
             // What one group had in order may be several groups' by now.
             if ordered, present.id != sentTo { return try await runInOrder(exchange(&pending, with: [])) }
             sentTo = present.id
             var shares: [ChunkReference: [WriteStatement]] = [:]
             for (count, statement) in pending.enumerated() {
-                if count & 255 == 255 { try await router.makeWay(since: &turnBegan) }
+                if count & 255 == 255 { try await work.yield(since: &sliceBegan) }
                 guard let chunk = try await owner(of: statement) else {
                     // The collection was placed anew meanwhile, and no one group has all of it any more.
                     try await runAlone(statement)
@@ -211,12 +209,12 @@ final class StatementWriter {
                 }
                 shares[chunk, default: []].append(statement)
             }
-            pending = try await router.sendInParts(
+            pending = try await caller.sendInParts(
                 shares, context, nextPart: nextPart,
-                question: { chunk, part in
-                    var question = question(chunk, of: present, part.map(\.document), for: part, ordered: ordered)
-                    question.endsWithCommand = part.contains(where: \.isMulti)
-                    return question
+                call: { chunk, part in
+                    var call = call(chunk, of: present, part.map(\.document), for: part, ordered: ordered)
+                    call.endsWithCommand = part.contains(where: \.isMulti)
+                    return call
                 },
                 note: { (reply, part) throws(QueryError) in
                     try note(WriteReply(reply.body), part)
@@ -230,25 +228,17 @@ final class StatementWriter {
 
     /// As many statements as a request may carry: they are remembered together.
     private func nextPart(of queue: inout ArraySlice<WriteStatement>) -> ArraySlice<WriteStatement> {
-        guard let first = queue.first else { return [] }
-        var bytes = 0
-        var end = queue.startIndex
-        while end < queue.endIndex, queue[end].part == first.part {
-            bytes += queue[end].document.byteCount
-            if end > queue.startIndex, bytes > router.options.requestBytesMax { break }
-            end += 1
-        }
-        defer { queue = queue[end...] }
-        return queue[..<end]
+        let part = queue.first?.part
+        return queue.takeRequest(bytesMax: options.requestBytesMax) { $0.part == part ? $0.document.byteCount : nil }
     }
 
     /// - Parameter statements: of one part, whose documents these are in the form for the group.
-    private func question(
+    private func call(
         _ chunk: ChunkReference, of descriptor: CollectionDescriptor, _ documents: [Document],
         for statements: ArraySlice<WriteStatement>, attempt: UInt64? = nil, ordered: Bool = true
-    ) -> Question {
-        let body = options.body(isOrdered: ordered, part: statements.first?.part ?? 0, variables: variables)
-        return Question(operation, to: chunk, of: descriptor, body: body, documents: documents)
+    ) -> GroupCall {
+        let body = write.body(isOrdered: ordered, part: statements.first?.part ?? 0, variables: variables)
+        return GroupCall(operation, to: chunk, of: descriptor, body: body, documents: documents)
             .numbered(stamp, statements.map(\.id), attempt: attempt)
     }
 
@@ -256,7 +246,7 @@ final class StatementWriter {
     private func note(_ reply: WriteReply, _ statements: ArraySlice<WriteStatement>) throws(QueryError) {
         outcome.matched += try reply.matched()
         if operation == .update { outcome.modified += reply.modified }
-        if options.wantsEach {
+        if write.wantsEach {
             for (statement, counts) in zip(statements, try reply.each()) { add(counts, of: statement) }
         }
         for (position, id) in reply.upserted where position < statements.count {
@@ -264,7 +254,7 @@ final class StatementWriter {
         }
         for (position, error) in reply.errors where position < statements.count {
             let index = statements[statements.startIndex + position].index
-            outcome.errors.append((index, Router.writeError(error, at: index)))
+            outcome.errors.append((index, Reply.writeError(error, at: index)))
         }
     }
 
@@ -277,20 +267,20 @@ final class StatementWriter {
 
     private func runAlone(_ statement: WriteStatement) async throws(QueryError) {
         // A search that finds nothing in groups of this loop has not waited for anybody.
-        if statement.index & 15 == 15 { try await router.makeWay(since: &turnBegan) }
+        if statement.index & 15 == 15 { try await work.yield(since: &sliceBegan) }
         do throws(QueryError) {
             try await statement.isMulti ? runEverywhere(statement) : runOnOne(statement)
         } catch {
             // The cluster's trouble is the command's, and so is its end before its time; a mistake is the statement's.
-            let isCommands = Router.isRetryable(error) || error.code == .interrupted || error.code == .maxTimeMSExpired
+            let isCommands = error.isRetryable || error.code == .interrupted || error.code == .maxTimeMSExpired
             if isCommands { throw error }
-            outcome.errors.append((statement.index, Router.writeError(statement.index, error)))
+            outcome.errors.append((statement.index, Reply.writeError(statement.index, error)))
         }
     }
 
     /// All matching documents, wherever they are.
     private func runEverywhere(_ statement: WriteStatement) async throws(QueryError) {
-        if let descriptor, router.hasFormerWrites(descriptor) {
+        if let descriptor, descriptor.hasFormerWrites(by: clock) {
             // Each group has all that was done in those of the former collection, and would count it.
             if let result = try await executed(statement, in: descriptor), note(formerTry: result, of: statement) {
                 return
@@ -310,15 +300,15 @@ final class StatementWriter {
             }
             former = present
             let collation = try present.collation(asGiven: statement.collation)
-            let chunks = try await router.targets(for: statement.filter, in: present, collation, context).chunks
+            let chunks = try await work.targets(for: statement.filter, in: present, collation, context).chunks
                 .filter { !done.contains($0) }
             let document = statement.document(filter: statement.filter, upsert: false)
-            let questions = chunks.map { chunk in
-                var question = question(chunk, of: present, [document], for: [statement])
-                question.endsWithCommand = true
-                return question
+            let calls = chunks.map { chunk in
+                var call = call(chunk, of: present, [document], for: [statement])
+                call.endsWithCommand = true
+                return call
             }
-            let results = await router.caller.ask(questions, context)
+            let results = await caller.ask(calls, context)
             for case (let chunk, .success(let reply)) in zip(chunks, results) {
                 matched += try WriteReply(reply.body).matched()
                 try note(WriteReply(reply.body), [statement])
@@ -333,19 +323,19 @@ final class StatementWriter {
     private func executed(
         _ statement: WriteStatement, in descriptor: CollectionDescriptor
     ) async throws(QueryError) -> ExecutedStatement? {
-        try await router.executed(stamp, statementIDs: [statement.id], part: statement.part, of: descriptor, context)[
+        try await caller.executed(stamp, statementIDs: [statement.id], part: statement.part, of: descriptor, context)[
             statement.id]
     }
 
     /// Nothing matched a statement about many documents: the new one goes to the chunk of its `_id`.
     private func upsertOne(_ statement: WriteStatement) async throws(QueryError) {
-        let id = try await router.upsertID(
+        let id = try await search.upsertID(
             filter: statement.filter, update: statement.document["u"], variables: variables, context)
         var document = statement.document(filter: statement.filter.and(id: id), upsert: true)
         document.set("multi", false)
         try await withOwners(for: statement) { (present, _) async throws(QueryError) in
-            let question = question(Targeting.owner(of: id, in: present), of: present, [document], for: [statement])
-            try note(WriteReply(await router.caller.ask(question, context).reply().body), [statement])
+            let call = call(ShardKey.owner(of: id, in: present), of: present, [document], for: [statement])
+            try note(WriteReply(await caller.ask(call, context).reply().body), [statement])
         }
     }
 
@@ -359,7 +349,7 @@ final class StatementWriter {
         try await withOwners(for: statement) { (present, isRepeated) async throws(QueryError) in
             // One group may have all of the collection by now, and knows what was done under the statement's number.
             if try await owner(of: statement) != nil { return try await send([statement], ordered: false) }
-            try await router.change(change, in: present, isRepeated: isRepeated, context) {
+            try await search.change(change, in: present, isRepeated: isRepeated, context) {
                 (step, chunk, attempt) async throws(QueryError) in
                 var document: Document
                 switch step {
@@ -369,8 +359,8 @@ final class StatementWriter {
                     document = statement.document(filter: filter, upsert: false)
                     if let record { document.set(FindBody.recordField, record) }
                 }
-                let question = question(chunk, of: present, [document], for: [statement], attempt: attempt)
-                let reply = WriteReply(try await router.caller.ask(question, context).reply().body)
+                let call = call(chunk, of: present, [document], for: [statement], attempt: attempt)
+                let reply = WriteReply(try await caller.ask(call, context).reply().body)
                 try note(reply, [statement])
                 return try reply.matched() > 0 || !reply.errors.isEmpty
             }
@@ -383,7 +373,7 @@ final class StatementWriter {
         let counts = (matched: Int64(result.matched), modified: Int64(result.modified))
         outcome.matched += counts.matched
         outcome.modified += counts.modified
-        if options.wantsEach { add(counts, of: statement) }
+        if write.wantsEach { add(counts, of: statement) }
         if let id = result.upserted { outcome.upserted.append((statement.index, id)) }
         return true
     }

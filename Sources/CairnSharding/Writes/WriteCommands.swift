@@ -12,8 +12,8 @@ extension RoutedCommand {
                 ] + CommandField.ofWrites,
                 help: "inserts documents", effect: .writes, access: .inserting,
                 traits: [.stable, .transactional], statementsField: "documents", kind: .insert, tally: .inserted),
-            shortWay: .insert
-        ) { (router, command) throws(QueryError) in try await router.insert(command, isOfClient: true) },
+            fastPath: .insert
+        ) { (router, command) throws(QueryError) in try await router.writes.insert(command, isOfClient: true) },
         RoutedCommand(
             CommandSpecification(
                 [
@@ -29,8 +29,8 @@ extension RoutedCommand {
                 ] + CommandField.ofWrites,
                 help: "updates documents", effect: .writes, access: .updating,
                 traits: [.stable, .transactional, .planned], statementsField: "updates", kind: .update, tally: .modified
-            ), shortWay: .update
-        ) { (router, command) throws(QueryError) in try await router.update(command) },
+            ), fastPath: .update
+        ) { (router, command) throws(QueryError) in try await router.writes.change(.update, command) },
         RoutedCommand(
             CommandSpecification(
                 [
@@ -44,7 +44,7 @@ extension RoutedCommand {
                 ] + CommandField.ofWrites,
                 help: "deletes documents", effect: .writes, access: .collection([.remove]),
                 traits: [.stable, .transactional, .planned], statementsField: "deletes", kind: .remove, tally: .deleted)
-        ) { (router, command) throws(QueryError) in try await router.delete(command) },
+        ) { (router, command) throws(QueryError) in try await router.writes.change(.delete, command) },
         RoutedCommand(
             CommandSpecification(
                 [
@@ -57,7 +57,7 @@ extension RoutedCommand {
                 aliases: ["findandmodify"], help: "changes one document and returns it", effect: .writes,
                 access: .findingAndModifying, traits: [.stable, .transactional, .planned],
                 tally: .lastErrorObject)
-        ) { (router, command) throws(QueryError) in try await router.findAndModify(command) },
+        ) { (router, command) throws(QueryError) in try await router.writes.findAndModify(command) },
         RoutedCommand(
             CommandSpecification(
                 [
@@ -68,6 +68,6 @@ extension RoutedCommand {
                 help: "inserts, updates and deletes documents in several collections", effect: .writes,
                 access: .writingInBulk, traits: [.stable, .transactional, .adminOnly],
                 timeLimit: .none, statementsField: "ops", tally: .bulkCounts)
-        ) { (router, command) throws(QueryError) in try await router.bulkWrite(command) },
+        ) { (router, command) throws(QueryError) in try await router.writes.bulkWrite(command) },
     ]
 }

@@ -38,7 +38,7 @@ final class TestCluster: GroupGateway {
     /// Requests that reached a group, by operation.
     private(set) var requests: [GroupOperation: Int] = [:]
     private var failure: (any Error)?
-    /// Commands that went the short way.
+    /// Commands that took the fast path.
     private(set) var commandsBegun = 0
 
     init(groups count: Int, routers routerCount: Int = 1, seed: UInt64 = 1, options: RouterOptions = RouterOptions())
@@ -159,7 +159,7 @@ final class TestCluster: GroupGateway {
         }
         for (index, command) in commands.enumerated() {
             let router = routers[numbers[index % numbers.count]]
-            // As nodes and clients do: what is simple the short way, the rest in a task.
+            // As nodes and clients do: what is simple on the fast path, the rest in a task.
             let isBegun = router.begin(command) { outcome in
                 switch outcome {
                 case .reply(let reply): replies[index] = reply
