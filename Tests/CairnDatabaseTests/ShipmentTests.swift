@@ -12,7 +12,7 @@ import Testing
 @Suite struct ShipmentTests {
     private let group: TestGroup
 
-    init() throws { group = try Self.leader(at: .shipments) }
+    init() throws { group = try Self.leader(at: .safeguards) }
 
     private static func leader(at level: Level) throws -> TestGroup {
         var options = GroupDatabaseOptions()
@@ -106,8 +106,8 @@ import Testing
         try expectThatAFollowerAgrees()
     }
 
-    @Test func belowItsLevelADocumentIsOneEntry() throws {
-        let group = try Self.leader(at: .changeStreams)
+    @Test func beforeALevelIsRecordedADocumentIsOneEntry() throws {
+        let group = try Self.leader(at: .first)
         let before = group.log.count
         try group.finish(group.request(.insert, [:], [large(1)]))
         #expect(group.log.count == before + 1)

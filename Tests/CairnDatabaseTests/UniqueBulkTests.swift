@@ -58,7 +58,7 @@ import Testing
         (options.entriesOfDocumentAtOnce, options.transactionLocksMax) = (8, 500)
         group = try TestGroup(options: options)
         try group.start([.on(1, ["v": 1], unique: true)])
-        group.database.record(.transactions)
+        group.database.record(.safeguards)
     }
 
     private func values(_ range: Range<Int>) -> Value { .array(BSONArray(range.map { Value($0) })) }

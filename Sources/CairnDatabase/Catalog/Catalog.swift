@@ -15,6 +15,9 @@ struct Catalog {
     private(set) var ceiling = Version(rawValue: 0)
     /// Entries and keys of this level may be written.
     private(set) var level = Level.first
+    /// False from the start of a new or first-level tablet until its log has the cluster's level. The first release can
+    /// still open such a tablet, so it takes no transactions, recordings or shipments.
+    var hasRecordedLevel: Bool { level > .first }
     private(set) var recordings: [WatchScope: Recording] = [:]
     private(set) var changeLosses = ChangeLogLosses()
     /// Whether pieces of a ``Shipment`` are stored. To look for them would mean to pass all that were deleted.

@@ -30,6 +30,15 @@ extension GroupDatabase {
     }
 }
 
+extension Catalog {
+    /// - Throws: a failure that routers try again, unless ``hasRecordedLevel``.
+    func requireRecordedLevel() throws {
+        guard hasRecordedLevel else {
+            throw GroupFailure.unavailable("group \(group.rawValue) has not recorded the cluster's level yet")
+        }
+    }
+}
+
 extension Level {
     init(stored value: ArraySlice<UInt8>?) throws(DatabaseError) {
         guard let number = value.flatMap(SystemKey.number).flatMap({ UInt16(exactly: $0) }) else {

@@ -77,9 +77,7 @@ extension Evaluator {
 
     /// Carries out ``GroupOperation/record``.
     func beginRecording(_ request: GroupRequest, _ context: EvaluationContext) throws -> GroupReply {
-        guard catalog.level >= .changeStreams else {
-            throw GroupFailure.unavailable("group \(catalog.group.rawValue) is not at the level of change streams yet")
-        }
+        try catalog.requireRecordedLevel()
         var since: [Version] = []
         for scope in RecordBody(request.body).scopes {
             // All streams hear of changes of the catalog, which are few.

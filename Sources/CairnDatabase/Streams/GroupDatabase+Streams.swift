@@ -100,7 +100,7 @@ extension GroupDatabase {
 
     /// Whether a leader that is to record everything has to see to that.
     package func lacksRecordingOfAll(_ context: EvaluationContext) -> Bool {
-        evaluator.map { $0.catalog.level >= .changeStreams && $0.needsRenewal(.cluster, context) } ?? false
+        evaluator.map { $0.catalog.hasRecordedLevel && $0.needsRenewal(.cluster, context) } ?? false
     }
 
     /// What to ask of ``GroupOperation/trimEvents``; nil when there is nothing to do.

@@ -121,9 +121,7 @@ extension GroupDatabase {
         _ mark: TransactionMark, _ request: GroupRequest, _ collection: CollectionState, _ evaluator: Evaluator,
         _ context: EvaluationContext, _ course: inout Course
     ) throws -> OpenTransaction {
-        guard evaluator.catalog.level >= .transactions else {
-            throw GroupFailure.unavailable("group \(group.rawValue) has not risen to the level of transactions yet")
-        }
+        try evaluator.catalog.requireRecordedLevel()
         let table = evaluator.transactions
         var held = table.all[mark.id]
         let expected = options.defects.contains(.reopenLostTransaction) ? 0 : max(mark.workspace, course.workspace)

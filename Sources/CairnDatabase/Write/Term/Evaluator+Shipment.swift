@@ -41,7 +41,7 @@ extension Evaluator {
     /// - Returns: those for ``leaveGaps(for:)``; nil where all are to be written whole.
     /// - Throws: ``Unprepared`` with the shipment that has to go first; ``NoRoomYet``.
     func requireShipped(_ all: [Document?], record: [UInt8], of statement: Int?) throws -> [Document]? {
-        guard let statement, isBounded, mayWaitForRoom, transaction == nil, catalog.level >= .shipments else {
+        guard let statement, isBounded, mayWaitForRoom, transaction == nil, catalog.hasRecordedLevel else {
             return nil
         }
         var values: [Document] = []
