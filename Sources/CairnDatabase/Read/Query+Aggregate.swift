@@ -43,6 +43,14 @@ final class AggregateStream: DocumentStream {
         }
     }
 
+    /// Gives documents to a pipeline that drains its input, ahead of those of its source.
+    func takeAhead(_ documents: [Document]) throws {
+        executor.feed(documents)
+        guard case .needsInput = try executor.poll() else {
+            preconditionFailure("a stage answered before its input ended")
+        }
+    }
+
     /// Gives the pipeline its next document, or several where none of them is read in vain.
     private func feed() throws {
         guard let first = try source.next() else { return executor.finishInput() }
@@ -77,7 +85,7 @@ final class AggregateStream: DocumentStream {
 }
 
 /// Documents that are there already.
-private final class GivenDocuments: DocumentStream {
+final class GivenDocuments: DocumentStream {
     private var rest: ArraySlice<Document>
 
     init(_ documents: [Document]) { rest = documents[...] }
@@ -104,9 +112,7 @@ extension Query {
             return try firstBatch(of: counted, batchSize: batchSize, documentBytesMax: documentBytesMax)
         }
         if batchSize != 0, let shared = try sharedAggregate(source, pipeline) {
-            do {
-                return try firstBatch(of: shared, batchSize: batchSize, documentBytesMax: documentBytesMax)
-            } catch is TooMuchLeft {}
+            return try firstBatch(of: shared, batchSize: batchSize, documentBytesMax: documentBytesMax)
         }
         return try firstBatch(
             of: AggregateStream(source: source, pipeline: pipeline, joined: joinedCollections), batchSize: batchSize,

@@ -5,9 +5,6 @@ import CairnStorage
 // Queries that look at all documents of a collection for long, carried out by several threads: each takes parts of the records. What
 // comes of the parts is put together in their order, as that of several groups is.
 
-/// Thrown where parts leave so much that putting it together would be most of the work: one thread does better.
-struct TooMuchLeft: Error {}
-
 extension Query {
     /// Bytes of tables in a part, where that gives neither too few parts for all threads to have some until the end nor too many.
     private static let partBytes: UInt64 = 4 << 20
@@ -19,27 +16,36 @@ extension Query {
     private static let leftBytesAnyway = 64 << 10
     private static let leftBytesMax = 1 << 20
 
-    /// The results of a pipeline over what `source` would bring, or nil if the query is one thread's work.
+    /// The results of a pipeline over what `source` would bring, once all parts are put together.
     ///
-    /// - Returns: a stream that throws ``TooMuchLeft`` before it gives anything, if at all.
+    /// - Returns: nil if the query is one thread's work, as it is where a part leaves so much that putting the parts
+    ///   together would be most of the work.
     func sharedAggregate(_ source: QueryStream, _ pipeline: Pipeline) throws -> sending AggregateStream? {
-        guard isShareable(source), let split = try pipeline.splitForParts(partBytesMax: Self.heldBytesMax) else {
-            return nil
-        }
+        guard isShareable(source), let split = try pipeline.splitForParts(partBytesMax: Self.heldBytesMax),
+            split.whole.drainsInput
+        else { return nil }
         let shown = split.part.neededPaths
-        let work = try sharing(source) { part in
+        let work = try sharing(source) { part -> [Document]? in
             do {
                 return try Self.results(of: split.part.forPartOfScan(), over: part.makeStream(shown))
-            } catch let error as QueryError {
-                let isMemory = [.exceededMemoryLimit, .queryExceededMemoryLimitNoDiskUseAllowed].contains(error.code)
-                throw isMemory ? TooMuchLeft() : error
+            } catch let error as QueryError
+                where [.exceededMemoryLimit, .queryExceededMemoryLimitNoDiskUseAllowed].contains(error.code)
+            {
+                return nil
             }
         }
         guard let work else { return nil }
-        return AggregateStream(source: PartResults(work), pipeline: split.whole, joined: joinedCollections)
+        defer { work.stop() }
+        let whole = AggregateStream(source: GivenDocuments([]), pipeline: split.whole, joined: joinedCollections)
+        while let part = try work.next() {
+            guard let documents = part else { return nil }
+            try whole.takeAhead(documents)
+        }
+        return whole
     }
 
-    private static func results(of pipeline: Pipeline, over source: QueryStream) throws -> [Document] {
+    /// - Returns: nil when the part leaves too much.
+    private static func results(of pipeline: Pipeline, over source: QueryStream) throws -> [Document]? {
         source.source.expectAll()
         let stream = AggregateStream(source: source, pipeline: pipeline)
         var left: [Document] = []
@@ -48,7 +54,7 @@ extension Query {
             left.append(document)
             bytes += document.byteCount
             let isLittle = bytes <= leftBytesMax && left.count <= source.matched / 4
-            guard isLittle || bytes <= leftBytesAnyway else { throw TooMuchLeft() }
+            guard isLittle || bytes <= leftBytesAnyway else { return nil }
         }
         return left
     }
@@ -125,33 +131,4 @@ extension Query {
         let inner = try engine.splitKeys(from: all.lower[...], to: all.upper[...], parts: count)
         return zip([all.lower] + inner, inner + [all.upper]).map { KeyRange(lower: $0, upper: $1) }
     }
-}
-
-/// What the parts of a pipeline left, in the order of the parts.
-private final class PartResults: DocumentStream {
-    private let work: SharedWork<[Document]>
-    private var documents: [Document] = []
-    private var position = 0
-
-    init(_ work: SharedWork<[Document]>) { self.work = work }
-
-    deinit { work.stop() }
-
-    func next() throws -> Document? {
-        while position == documents.count {
-            guard let more = try work.next() else { return nil }
-            documents = more
-            position = 0
-        }
-        defer { position += 1 }
-        return documents[position]
-    }
-
-    func takeFound(_ count: Int, to documents: inout [Document]) {
-        let end = min(position + count, self.documents.count)
-        documents += self.documents[position..<end]
-        position = end
-    }
-
-    func liftLimit() {}
 }

@@ -274,9 +274,7 @@ final class QueryStream: DocumentStream {
 
     private func nextInOrder() throws -> Document? {
         guard let sort, !plan.providesSort else { return try nextMatch() }
-        if let stream = sortedElsewhere {
-            do { return try stream.next() } catch is TooMuchLeft { sortedElsewhere = nil }
-        }
+        if let sortedElsewhere { return try sortedElsewhere.next() }
         if sorter == nil {
             var sorter = DocumentSorter(sort, limit: wanted, bytesMax: sortBytesMax, spill: spill, memory: memory)
             while let document = try nextMatch() { try sorter.add(document) }
