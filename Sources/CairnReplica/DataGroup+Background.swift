@@ -4,8 +4,8 @@ import CairnDatabase
 extension DataGroup {
     /// Notes that a request was evaluated.
     func notePace(of request: GroupRequest, from began: UInt64, to ended: UInt64) {
-        if let work = request.workInBackground {
-            backgroundPace.noteStep(of: work, from: began, to: ended)
+        if request.isBackgroundStep {
+            backgroundPace.noteStep(from: began, to: ended)
         } else if request.operation.isClients, group != .meta {
             backgroundPace.noteClient(at: began)
         }
@@ -17,29 +17,24 @@ extension DataGroup {
     func postpone(
         _ request: GroupRequest, _ completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
     ) -> Bool {
-        guard let work = request.workInBackground else { return false }
-        let waits = backgroundPace.postpone(work, clock) { [weak self] in
+        guard request.isBackgroundStep else { return false }
+        let waits = backgroundPace.postpone(clock) { [weak self] in
             guard let self else { return completion(.failure(.unavailable("the node is shutting down"))) }
             postponedSteps -= 1
             carryOut(request, completion: completion)
         }
-        if waits {
-            postponedSteps += 1
-        } else {
-            let bytes = request.documents.reduce(0) { $0 + $1.byteCount }
-            backgroundPace.noteStep(of: work, writing: bytes, at: clock.nanoseconds)
-        }
+        if waits { postponedSteps += 1 }
         return waits
     }
 }
 
 extension GroupRequest {
-    /// Of one of many steps of something that nobody's next request waits for: what that is. Nil for everything else.
-    var workInBackground: BackgroundPace.Work? {
+    /// True for a step of an index build or a copy, which nobody's next request waits for.
+    fileprivate var isBackgroundStep: Bool {
         switch operation {
-        case .buildIndex: .indexBuild
-        case .insert, .adopt: !isOneShortDocument && WriteBody(body).makesWay == true ? .copy : nil
-        default: nil
+        case .buildIndex: true
+        case .insert, .adopt: !isOneShortDocument && WriteBody(body).makesWay == true
+        default: false
         }
     }
 
