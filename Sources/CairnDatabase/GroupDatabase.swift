@@ -49,9 +49,8 @@ public final class GroupDatabase {
     var keyScratch: [UInt8] = []
     /// The replies to all point reads of one version have the same body.
     var lastPointRead: (version: Version, body: Document)?
-    var longShapes = LongShapes()
-    /// Those that turned out to be too long for the threads of short reads as well.
-    var veryLongShapes = LongShapes()
+    /// Lent to each ``WriteOperation``.
+    let writeLimit = ReadLimit(mayUseDisk: true, isMetered: true, isOfWrite: true)
 
     /// Opens the database that a tablet holds.
     ///
@@ -79,8 +78,6 @@ public final class GroupDatabase {
 
     /// The term of the last applied entry; 0 before the first.
     public private(set) var appliedTerm: UInt64 = 0
-    /// How many keys the last applied entry with a payload has written.
-    package private(set) var writesOfLastEntry = 0
 
     /// Whether the totals of collections are right.
     private(set) var totalsTrust = TotalsTrust()
@@ -150,7 +147,6 @@ public final class GroupDatabase {
             note(error)
             throw DatabaseError(wrapping: error)
         }
-        writesOfLastEntry = decoded.batch.count
         if catalog.hasPieces { notePieces(in: noted) }
         evaluator?.applied(version: decoded.version)
         for (id, record) in staging.records {
@@ -298,14 +294,12 @@ public final class GroupDatabase {
     /// comes behind it.
     public var hasMuchUnderWay: Bool { evaluator?.hasMuchUnderWay ?? false }
 
-    /// Whether a write that waits for room (``PreparedWrite/waitsForRoom``) may go on.
-    public var hasRoomForLargeDocument: Bool { evaluator?.hasRoomForLargeDocument ?? false }
+    /// Whether a write that waits for the reservation for large documents (``PreparedWrite/waitsForReservation``) may
+    /// go on.
+    public var isReservationFree: Bool { evaluator?.isReservationFree ?? false }
 
     /// To be told whether there are such writes: those that come later wait behind them.
-    public func noteWaitForRoom(_ isWaitedFor: Bool) { evaluator?.othersWaitForRoom = isWaitedFor }
-
-    /// Bytes of the values that the last evaluation of a write has written, without those that had gone ahead.
-    public var bytesOfLastShare: Int { max(evaluator?.bytesWritten ?? 0, 0) }
+    public func noteReservationQueue(_ isWaitedFor: Bool) { evaluator?.hasReservationQueue = isWaitedFor }
 
     /// Whether there is anything to propose.
     public var hasProposal: Bool { evaluator?.hasProposal ?? false }
@@ -332,44 +326,26 @@ public final class GroupDatabase {
     ///     back as ``Evaluation/Outcome/deferred(_:)``.
     ///   - isElsewhere: whether a query comes back so in any case, because there is other work for the caller.
     ///   - prepared: what the last read that was deferred for this write found out (``DeferredRead/Outcome/preparedWrite``).
-    ///   - share: how much a write may do before it comes back as ``Evaluation/Outcome/unfinished(_:)``.
+    ///   - slice: how much a write may do before it comes back as ``Evaluation/Outcome/unfinished(_:)``.
     public func evaluate(
         _ request: GroupRequest, _ context: EvaluationContext, mode: ReadMode = .any, isElsewhere: Bool = false,
-        prepared: PreparedWrite? = nil, share: WriteShare? = nil
+        prepared: PreparedWrite? = nil, slice: WriteSlice? = nil
     ) -> Evaluation {
         var course = Course()
         return evaluate(
-            request, context, mode: mode, isElsewhere: isElsewhere, prepared: prepared, share: share, course: &course)
+            request, context, mode: mode, isElsewhere: isElsewhere, prepared: prepared, slice: slice, course: &course)
     }
 
     /// The same for a request that may have to be evaluated several times, each time with the same `course`.
     public func evaluate(
         _ request: GroupRequest, _ context: EvaluationContext, mode: ReadMode, isElsewhere: Bool = false,
-        prepared: PreparedWrite? = nil, share: WriteShare? = nil, course: inout Course
+        prepared: PreparedWrite? = nil, slice: WriteSlice? = nil, course: inout Course
     ) -> Evaluation {
         do {
             guard request.operation.isWrite else {
                 return try read(request, context, mode, isElsewhere: isElsewhere, &course)
             }
-            guard let evaluator else { return Evaluation(.answer(.failure(.notLeader(hint: nil)))) }
-            _ = evaluator.clock.observe(request.time, nowMilliseconds: context.nowMilliseconds)
-            if let mark = request.transaction, request.operation.isStatement {
-                return try write(request, in: mark, by: evaluator, context, &course) {
-                    try write(request, by: evaluator, context, mode, prepared, share)
-                }
-            }
-            if let session = request.session { evaluator.transactions.abortOlder(than: session) }
-            if let prepared, let shipment = prepared.shipment,
-                try evaluator.sendPieces(of: shipment, context, share: share)
-            {
-                let waits = share?.awaitsPieces == true
-                return Evaluation(.unfinished(prepared), restsOn: waits ? evaluator.lastPosition : 0, wrote: true)
-            }
-            if staged.hasPending { try awaitAcknowledged(request, &course) }
-            return try write(request, by: evaluator, context, mode, prepared, share)
-        } catch let locked as Locked {
-            guard isLeading else { return Evaluation(.answer(.failure(.unavailable("the term has not begun")))) }
-            return Evaluation(.blocked(by: locked.holder))
+            return try write(request, context, mode, prepared, slice, &course)
         } catch {
             note(error)
             return Evaluation(.answer(.failure(GroupFailure(wrapping: error))), restsOn: evaluator?.lastPosition ?? 0)
@@ -392,49 +368,25 @@ public final class GroupDatabase {
         engine.retryFailedWork()
     }
 
-    private func write(
-        _ request: GroupRequest, by evaluator: Evaluator, _ context: EvaluationContext, _ mode: ReadMode,
-        _ prepared: PreparedWrite?, _ share: WriteShare?
-    ) throws -> Evaluation {
-        let purpose: WritePreparation.Purpose
-        do {
-            return try evaluator.evaluate(request, context, mode, prepared, share: share)
-        } catch let need as Unprepared {
-            if let shipment = need.shipment { return evaluator.begin(shipment, for: need, prepared, context) }
-            purpose = .statement(need)
-        } catch  where (mode == .cacheOnly || prepared?.hasReaders == true) && ReadLimit.isReached(error) {
-            purpose = error is TooManySteps ? .trial : .reading
-        }
-        let transaction = evaluator.transaction
-        var known = prepared ?? PreparedWrite()
-        // Work on one document has a bound of steps. A search has none, and others would wait for it.
-        known.holdsRoom =
-            if case .statement(let need) = purpose { need.work != nil && evaluator.holdsRoom } else { false }
-        let since =
-            transaction.map { $0.recent.mark(at: $0.position) }
-            ?? evaluator.recent.keepAll(after: evaluator.appliedPosition)
-        let hasLongSearch = known.found[known.run?.next ?? 0]?.isLong == true
-        let preparation = WritePreparation(
-            engine: engine, overlay: transaction?.lend(),
-            collection: (transaction == nil ? evaluator.catalog : catalog)[request.collection], request: request,
-            context: evaluator.queryContext(context, of: request.body),
-            since: since, recent: hasLongSearch && transaction == nil ? evaluator.recent : nil,
-            options: options, purpose: purpose, known: known)
-        return Evaluation(.deferred(DeferredRead(.preparation(preparation), isLong: purpose.isLong)))
+    /// What becomes of a request that has to wait for the end of a transaction.
+    func blocked(by transaction: SessionStamp) -> Evaluation {
+        Evaluation(isLeading ? .blocked(by: transaction) : .answer(.failure(.unavailable("the term has not begun"))))
     }
+
+    /// What becomes of a request that has to wait until all that is under way is applied.
+    var awaitingProposals: Evaluation { Evaluation(.again, restsOn: lastPosition) }
 
     /// The state of the collection that a read is about, once the epochs agree.
     ///
-    /// - Throws: ``GroupFailure``, or ``Postponed`` when the applied state is about to become what the sender knows.
-    func collectionForReading(_ request: GroupRequest) throws -> CollectionState {
+    /// - Returns: nil when the applied state is about to become what the sender knows; see ``awaitingProposals``.
+    /// - Throws: ``GroupFailure``.
+    func collectionForReading(_ request: GroupRequest) throws -> CollectionState? {
         if let state = catalog[request.collection], state.epoch == request.epoch {
             // Owned by nobody, or by others: while a collection moves, nobody answers for it.
             guard !state.owned.isEmpty else { throw GroupFailure.staleEpoch(current: state.epoch) }
             return state
         }
-        if let evaluator, let state = evaluator.catalog[request.collection], state.epoch == request.epoch {
-            throw Postponed(until: evaluator.lastPosition)
-        }
+        if evaluator?.catalog[request.collection]?.epoch == request.epoch { return nil }
         throw GroupFailure.mismatch(catalog, request)
     }
 
@@ -495,12 +447,6 @@ public final class GroupDatabase {
     public func descriptor(of collection: CollectionID) -> CollectionDescriptor? {
         catalog[collection]?.descriptor
     }
-}
-
-/// A read that has to be evaluated again once a position is applied.
-struct Postponed: Error {
-    let until: TipPosition
-    init(until position: TipPosition) { until = position }
 }
 
 extension GroupFailure {

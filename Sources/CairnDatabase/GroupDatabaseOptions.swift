@@ -50,14 +50,14 @@ public struct GroupDatabaseOptions: Sendable {
     /// A value of so many bytes, no fewer than those, goes ahead of its statement (``Shipment``), unless it compresses
     /// to half of this.
     var shippedBytesMin = 2 << 20
-    /// Its pieces. One fits into a short share, and the memtable keeps no copies of so little for its readers.
+    /// Its pieces. The memtable keeps no copies of so little for its readers.
     var pieceBytes = 240 << 10
     /// Index entries of one document that are worked out where the write stands: some milliseconds.
     var entriesOfDocumentAtOnce = 4_000
     /// Writes of one log entry that are sorted into the memtable where it is applied. More cost a flush.
     var writesAppliedAtOnce = 50_000
     /// What the change of one document may write, and how much that may be once it is compressed. The rest of a log
-    /// entry is for the writes before it; see ``Evaluator/requireFit(_:_:for:of:)``.
+    /// entry is for the writes before it; see ``DocumentChange/validateSize(_:_:_:)``.
     var changeBytesMax = 248 << 20
     var compressedChangeBytesMax = 51 << 20
     /// Entries that nobody sees, of one value of a unique index, from which on it is one of ``CrowdedValues``.
@@ -71,7 +71,7 @@ public struct GroupDatabaseOptions: Sendable {
     /// Steps that the conditions and expressions of one write may take. Writes of a group are evaluated one after the other, so
     /// one that needs more than this, a fraction of a second, is refused.
     public var writeStepsMax = 8_000_000
-    /// How much a write may change before others have their turn, in units of about a microsecond (``Evaluator/cost``).
+    /// How much a write may change before others have their turn, in units of about a microsecond.
     public var changeCostAtOnce = 4_000
     /// Bytes that were written and are not applied yet above which large writes do not go on: whatever else is written
     /// waits behind those bytes.

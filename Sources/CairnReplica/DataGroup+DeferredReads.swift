@@ -12,21 +12,15 @@ extension DataGroup {
     func runDeferred(_ read: DeferredRead, for waiting: Waiting) {
         let readers = readers!
         let token = waiting.request.token
-        if let token, let interruption = read.interruption {
-            running[token] = interruption
-            if interruptedEarly.contains(token) { interruption.raise() }
-        }
+        if let token, let interruption = read.interruption { running.begin(token, interruption) }
         let clock = readers.monotonicClock
         let isOverdue = waiting.deadline.map { deadline in { @Sendable in clock() >= deadline } }
-        let holdsRoom = read.holdsRoom
-        if holdsRoom {
-            largeWritesAway += 1
-            largeWritePace.noteLargeDocument(of: waiting)
-        }
+        let holdsReservation = read.holdsReservation
+        if holdsReservation { largeWrites.beginOffload() }
         let conclude: (DeferredRead.Outcome) -> Void = { [weak self] outcome in
             guard let self else { return waiting.completion(.failure(.unavailable("the node is shutting down"))) }
-            if let token { running[token] = nil }
-            if holdsRoom { largeWritesAway -= 1 }
+            if let token { running.end(token) }
+            if holdsReservation { largeWrites.endOffload() }
             if let read = database.longRead(of: outcome) { return runDeferred(read, for: waiting) }
             if let answer = database.conclude(outcome, context) {
                 settle(waiting, answer, wrote: false)
@@ -65,7 +59,7 @@ extension DataGroup {
         }
         let paused = room.pausedWrite(token: token)
         paused?.isInterrupted = true
-        if let paused { room.wake { $0 === paused } } else { interruptedEarly.insert(token) }
+        if let paused { room.wake { $0 === paused } } else { running.interruptOnArrival(token) }
         return InterruptBody.reply(wasFound: paused != nil)
     }
 

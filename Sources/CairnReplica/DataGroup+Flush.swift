@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnDatabase
-import CairnQuery
 import CairnRaft
 import CairnReplication
 import DequeModule
@@ -9,8 +8,8 @@ import DequeModule
 extension DataGroup {
     /// Whether nothing is under way here, so that no ``flush()`` is needed until the next ``execute(_:completion:)``.
     public var isIdle: Bool {
-        room.count == 0 && deliveries.isEmpty && inFlight.isEmpty && !database.hasProposal
-            && resumesAfter.rawValue != .max && room.watchCount == 0 && !database.hasEndedTransactions
+        room.count == 0 && deliveries.isEmpty && window.isEmpty && !database.hasProposal
+            && !hasLostTip && room.watchCount == 0 && !database.hasEndedTransactions
             && readsPutOff.isEmpty && postponedSteps == 0
     }
 
@@ -25,7 +24,7 @@ extension DataGroup {
     public var needsFlush: Bool {
         if !deliveries.isEmpty || canPropose || database.hasEndedTransactions { return true }
         if database.isLeading, room.hasHeld(through: database.appliedPosition) { return true }
-        if database.isLeading, hasParked || mayGoOn || hasRoomForCrowded { return true }
+        if database.isLeading, hasParked || hasLargeWriteToRun { return true }
         return room.hasReads(through: appliedIndex)
     }
 
@@ -39,10 +38,7 @@ extension DataGroup {
             runReads()
             if database.hasEndedTransactions { for id in database.takeEndedTransactions() { room.wake(after: id) } }
             runParked()
-            // Whichever goes first begins a pause for both.
-            if crowdedGoFirst { runCrowded() }
-            runUnfinished()
-            runCrowded()
+            runLargeWrites()
             propose()
             // A delivery may lead to the next one for long: a pass over thousands of indexes in which nothing expires.
         } while !deliveries.isEmpty && !clock.isTurnOver
@@ -121,15 +117,11 @@ extension DataGroup {
             } else {
                 // Answers do not wait for it.
                 room.seat(first.waiting, until: .turn)
-                pauseAfterPieces(of: first.waiting)
             }
             // A completion may have ended the term through a call of its own.
             guard database.isLeading, hasTime(since: began) else { return }
         }
     }
-
-    /// Whether large writes may go on: not while much of them is on its way, because what others write comes behind it.
-    var mayGoOn: Bool { room.countForTurn > 0 && !isPausing && !database.hasMuchUnderWay }
 
     /// Whether what waited may go on now. Whatever else the loop has done in this turn, something gets done.
     func hasTime(since began: UInt64) -> Bool {
@@ -137,66 +129,6 @@ extension DataGroup {
     }
 
     private static let flushNanoseconds: UInt64 = 2_000_000
-
-    /// Lets each large write do another share, as far as there is time.
-    private func runUnfinished() {
-        var count = room.countForTurn
-        guard count > 0 else { return }
-        let began = clock.nanoseconds
-        while count > 0, database.isLeading, mayGoOn, hasTime(since: began), let waiting = room.nextForTurn() {
-            count -= 1
-            crowdedGoFirst = true
-            goOn(waiting)
-        }
-    }
-
-    private var hasRoomForCrowded: Bool { room.waitsForRoom && database.hasRoomForLargeDocument && takesLargeDocument }
-
-    /// Lets the next large document be written, if there is room.
-    private func runCrowded() {
-        if database.isLeading, hasRoomForCrowded, let waiting = room.nextForRoom() {
-            database.noteWaitForRoom(room.waitsForRoom)
-            crowdedGoFirst = false
-            goOn(waiting)
-        }
-        // The engine does not say when it has caught up.
-        guard room.waitsForRoom, !looksForRoom else { return }
-        looksForRoom = true
-        clock.schedule(afterNanoseconds: Self.roomNanoseconds) { [weak self] in
-            self?.looksForRoom = false
-            self?.dismissCrowded()
-            self?.flush()
-        }
-    }
-
-    /// Answers those who wait for room and are not to go on: it may take long until there is some, and on a full disk
-    /// there is none.
-    private func dismissCrowded() {
-        guard database.isLeading else { return }
-        let ended = room.waitingForRoom.compactMap { waiting in reasonToEnd(waiting).map { (waiting, $0) } }
-        room.unseat(fromRoom: ended.map(\.0))
-        database.noteWaitForRoom(room.waitsForRoom)
-        for (waiting, reason) in ended { finish(waiting, .failure(reason)) }
-    }
-
-    static let roomNanoseconds: UInt64 = 10_000_000
-
-    private func goOn(_ waiting: Waiting) {
-        if let reason = reasonToEnd(waiting) {
-            finish(waiting, .failure(reason))
-        } else {
-            evaluate(waiting, isNew: false)
-        }
-    }
-
-    /// Why a large write that waited is not to go on.
-    private func reasonToEnd(_ waiting: Waiting) -> GroupFailure? {
-        interruption(of: waiting) ?? lateness(of: waiting) ?? refusalToGoOn(waiting)
-    }
-
-    func interruption(of waiting: Waiting) -> GroupFailure? {
-        waiting.isInterrupted ? .error(QueryError(.interrupted, "operation was interrupted")) : nil
-    }
 
     private func runReads() {
         guard room.hasReads(through: appliedIndex) else { return }
@@ -208,46 +140,38 @@ extension DataGroup {
     }
 
     /// Whether what was written since the last entry makes a whole one, which need not wait for more and may go now.
-    public var hasFullEntry: Bool { openBytes >= options.batchBytes && canPropose }
+    public var hasFullEntry: Bool { window.isFull && canPropose }
 
     private var canPropose: Bool {
-        guard database.hasProposal, !isPacking, !gathersShares, bytesInFlight < options.bytesInFlightMax,
-            throttledUntil == 0 || clock.nanoseconds >= throttledUntil
-        else { return false }
-        if openBytes >= options.batchBytes { return true }
+        guard database.hasProposal, window.isOpen(at: clock.nanoseconds) else { return false }
+        if window.isFull { return true }
         guard let consensus, !gathersHerd else { return false }
-        guard inFlight.count < options.entriesInFlight else { return false }
-        return consensus.logBatchesInFlight < options.logBatchesInFlight
-            || heldBackSince.map { clock.nanoseconds &- $0 >= Self.heldBackNanosecondsMax } ?? false
+        return window.takesSmallEntry(logBatchesInFlight: consensus.logBatchesInFlight, at: clock.nanoseconds)
     }
-
-    /// Whole entries and those of other leaders do not wait for the log, so beside a large write it may never be free.
-    static let heldBackNanosecondsMax: UInt64 = 5_000_000
 
     private func propose() {
         guard let consensus, canPropose, !throttle() else {
-            if heldBackSince == nil, inFlight.isEmpty, database.hasProposal { heldBackSince = clock.nanoseconds }
+            if database.hasProposal { window.holdBack(at: clock.nanoseconds) }
             return
         }
-        heldBackSince = nil
+        window.closeBatch()
         herdGathersUntil = comesBackToWrites ? clock.nanoseconds &+ Self.herdGatherNanoseconds : 0
         let now = UInt64(max(0, clock.wallMilliseconds))
-        (openBytes, sharedBytes) = (0, 0)
         while let proposal = takePackedProposal(nowMilliseconds: now) {
             // Statements are refused before it comes to this. Once committed, it would stop replicas for good.
             guard proposal.canBeUnpacked else { return dropTip("an entry is larger than replicas unpack") }
+            let index: LogIndex
             do throws(GroupProposalError) {
-                lastProposed = try consensus.propose(proposal.payload, in: group).index
+                index = try consensus.propose(proposal.payload, in: group).index
             } catch {
                 // What was taken is lost to the tip, so the tip is lost. Nothing of it was appended; what went before
                 // is under way and may commit.
                 return dropTip("the log did not take an entry: \(error)")
             }
-            if proposal.payload.count >= WriteShare.largeDocumentBytes {
-                largeEntry = (lastProposed, clock.nanoseconds &+ Self.followerPatienceNanoseconds)
+            if proposal.payload.count >= GroupRequest.largeDocumentBytes {
+                largeWrites.noteLargeEntry(at: index, now: clock.nanoseconds)
             }
-            inFlight.append((proposal.position, proposal.payload.count))
-            bytesInFlight += proposal.payload.count
+            window.noteProposed(proposal, at: index)
         }
     }
 
@@ -256,27 +180,21 @@ extension DataGroup {
     ///
     /// - Returns: whether nothing may be proposed now.
     private func throttle() -> Bool {
-        throttledUntil = 0
         let pressure = database.engine.writePressure
-        guard pressure > 0 else { return false }
-        let delay = UInt64(options.throttleNanosecondsMax * pressure * pressure)
-        throttledUntil = clock.nanoseconds + delay
+        guard let delay = window.throttle(pressure: pressure, at: clock.nanoseconds) else { return false }
         clock.schedule(afterNanoseconds: delay) { [weak self] in self?.flush() }
         return pressure >= 1
     }
 
     /// Ends the tip while the role may last: evaluation goes on once all that was proposed is applied.
     private func dropTip(_ reason: String) {
-        resumesAfter = LogIndex(rawValue: .max)
+        hasLostTip = true
         endTerm(reason)
     }
 
     func endTerm(_ reason: String) {
         database.endTerm()
-        inFlight.removeAll()
-        bytesInFlight = 0
-        heldBackSince = nil
-        (openBytes, sharedBytes) = (0, 0)
+        window.endTerm()
         evict(after: .tip, reason)
     }
 }

@@ -20,14 +20,9 @@ extension DataGroup {
         guard let readers, let pack = database.packingOfNextProposal(nowMilliseconds: now) else {
             return database.takeProposal(nowMilliseconds: now)
         }
-        isPacking = true
+        window.beginPacking()
         let sort = database.sortingOfNextProposal
-        readers.runLookup(pack) { [weak self] in
-            guard let self else { return }
-            isPacking = false
-            // It is a whole entry, which waits for no more requests.
-            openBytes += options.batchBytes
-        }
+        readers.runLookup(pack) { [weak self] in self?.window.endPacking() }
         if let sort { readers.runLookup(sort) {} }
         return nil
     }

@@ -1,129 +1,100 @@
-import CairnBSON
 import CairnDatabase
-import CairnRaft
-import CairnReplication
-import DequeModule
+import CairnQuery
 
-// What a large write may do at a time, and when it may go on; see `LargeWritePace`.
+// Large writes are evaluated in time slices, between which other requests go first; see `LargeWriteGate`.
 extension DataGroup {
-    /// For so long a large entry is waited for on its way to a follower that the majority does not need.
-    static let followerPatienceNanoseconds: UInt64 = 500_000_000
+    private static let sliceNanoseconds: UInt64 = 3_000_000
+    private static let pollNanoseconds: UInt64 = 10_000_000
 
-    /// Nil for the meta group, unless it sends pieces: its other writes are small, and some rely on being one entry.
-    func share(of waiting: Waiting, beginningAt now: UInt64) -> WriteShare? {
-        guard group != .meta || database.isShipping(for: waiting.prepared) else { return nil }
-        let awaitsPieces = waiting.isLarge && pacesPieces(of: waiting, at: now)
-        let isShort = awaitsPieces || largeWritePace.hasBystander(at: now, groups: groupCount(of: waiting))
-        // The shares of all leaders may meet in one sync. A moderate write's first is whole, so that it is not cut.
-        let isLarge = waiting.isLarge || waiting.request.documents.count > LargeWritePace.moderateStatementsMax
-        let leaders = isShort && isLarge ? min(groupCount(of: waiting), LargeWritePace.leadersMax) : 1
-        let time = isShort ? LargeWritePace.shortShareNanoseconds / UInt64(leaders) : LargeWritePace.shareNanoseconds
-        var share = WriteShare(
-            now: readClock, endsAt: now &+ time,
-            bytesMax: isShort ? LargeWritePace.shortShareBytes / leaders : .max, takesLargeDocument: takesLargeDocument)
-        (share.mayShip, share.awaitsPieces) = (largeWritePace.hasSeenSmallRequest(at: now), awaitsPieces)
-        return share
+    /// Nil for the meta group: its writes are small, and some rely on being one entry.
+    func slice(beginningAt now: UInt64) -> WriteSlice? {
+        guard group != .meta else { return nil }
+        return WriteSlice(
+            now: readClock, endsAt: now &+ Self.sliceNanoseconds, takesLargeDocument: takesLargeDocument(at: now))
     }
 
-    private func groupCount(of waiting: Waiting) -> Int {
-        max(1, database.descriptor(of: waiting.request.collection)?.chunks.count ?? 1)
+    private func takesLargeDocument(at now: UInt64) -> Bool {
+        largeWrites.takesLargeDocument(at: now) { consensus?.isUnderWay($0, in: group) == true }
     }
 
-    /// Whether a write sends pieces, and has the time to leave room between them for somebody who came after it.
-    private func pacesPieces(of waiting: Waiting, at now: UInt64) -> Bool {
-        database.isShipping(for: waiting.prepared) && !waiting.request.isForCopyInHurry
-            && largeWritePace.hasSeenSmallRequest(at: now, after: waiting.arrivedAt)
-            && !waiting.isInHurry(at: now) && !room.hasHurryForRoom(at: now)
+    /// To be called when a slice has written, and its request has more to do.
+    func endSlice() {
+        window.fill()
+        largeWrites.endSlice(pressure: database.engine.writePressure, at: clock.nanoseconds)
     }
 
-    /// Whether the followers have the last large document. If only the majority were waited for, documents would queue
-    /// up on the connection to the slowest one, and with them the heartbeats of all groups.
-    var takesLargeDocument: Bool {
-        guard !isPausing, largeWritesAway == 0 else { return false }
-        guard let (index, until) = largeEntry else { return true }
-        if clock.nanoseconds < until, consensus?.isUnderWay(index, in: group) == true { return false }
-        largeEntry = nil
-        return true
+    /// Whether ``runLargeWrites()`` would get anything done now.
+    var hasLargeWriteToRun: Bool { mayRunSlice || mayGiveReservation }
+
+    func runLargeWrites() {
+        if largeWrites.prefersReservation { giveReservation() }
+        runSlices()
+        giveReservation()
+        pollLater()
     }
 
-    /// Has the group's large writes pause if this was a share of one, and somebody else is at work.
-    func noteShare(of waiting: Waiting, _ evaluation: Evaluation, from began: UInt64, to ended: UInt64) {
-        let bytes = evaluation.wrote ? database.bytesOfLastShare : 0
-        if !waiting.isLarge {
-            let isCut = if case .unfinished = evaluation.outcome { true } else { false }
-            let isLong = waiting.request.documents.count > 1 && ended &- began > LargeWritePace.shortShareNanoseconds
-            guard isCut || isLong || bytes > LargeWritePace.shortShareBytes else { return }
-            waiting.isLarge = true
-            largeWritePace.underWay += 1
-        }
-        largeWritePace.noteShare(in: waiting.request.collection, at: ended)
-        sharedBytes &+= max(bytes, Self.gatheredBytesMax / Self.gatheredSharesMax)
-        if database.isShipping(for: waiting.prepared) {
-            if evaluation.restsOn > 0 { waiting.sentPiecesAt = ended }
-            return
-        }
-        // A pause is not made longer, or writes that keep coming would starve those that wait.
-        guard !isPausing else { return }
-        guard !waiting.request.isForCopy, !waiting.isInHurry(at: ended) else { return }
-        let end = largeWritePace.pause(
-            afterShareFrom: began, to: ended, bytes: bytes, groups: groupCount(of: waiting),
-            isFlushing: database.engine.isFlushing)
-        guard let end, end > ended else { return }
-        isPausing = true
-        beginPause(of: end - ended, atLatest: ended &+ LargeWritePace.pauseNanosecondsMax)
-    }
+    /// False while much is on its way to the log, because what others write comes behind it.
+    private var mayRunSlice: Bool { room.countForTurn > 0 && !largeWrites.isPaused && !database.hasMuchUnderWay }
 
-    /// Whether the open proposal waits for the next share. Each entry costs all replicas a message and a sync. A single
-    /// large write gains more from having them work meanwhile, and a small one would wait behind the longer entry.
-    var gathersShares: Bool {
-        (1..<Self.gatheredBytesMax).contains(sharedBytes) && largeWritePace.underWay > 1 && mayGoOn
-            && !largeWritePace.hasSeenSmallRequest(at: clock.nanoseconds)
-    }
-
-    private static let gatheredBytesMax = 512 << 10
-    private static let gatheredSharesMax = 8
-
-    /// To be called when the last share of a write is applied. Begins a pause if that was pieces.
-    func pauseAfterPieces(of waiting: Waiting) {
-        guard let sent = waiting.sentPiecesAt.take(), !isPausing else { return }
-        let now = clock.nanoseconds
-        isPausing = true
-        endPause(
-            after: largeWritePace.pause(afterPiecesFrom: sent, to: now) - now,
-            atLatest: now &+ LargeWritePace.pauseNanosecondsMax)
-    }
-
-    /// The time that a large entry takes to be applied is no pause: small writes spend it waiting behind the entry.
-    private func beginPause(of length: UInt64, atLatest latest: UInt64) {
-        guard database.hasMuchUnderWay, clock.nanoseconds &+ length < latest else {
-            return endPause(after: length, atLatest: latest)
-        }
-        clock.schedule(afterNanoseconds: Self.roomNanoseconds) { [weak self] in
-            self?.beginPause(of: length, atLatest: latest)
+    /// Gives each large write another slice, as far as there is time.
+    private func runSlices() {
+        var count = room.countForTurn
+        guard count > 0 else { return }
+        let began = clock.nanoseconds
+        while count > 0, database.isLeading, mayRunSlice, hasTime(since: began), let waiting = room.nextForTurn() {
+            count -= 1
+            largeWrites.prefersReservation = true
+            goOn(waiting)
         }
     }
 
-    /// A pause goes on while the engine is behind, up to `latest`: more pressure would slow small writes, too.
-    private func endPause(after delay: UInt64, atLatest latest: UInt64) {
-        clock.schedule(afterNanoseconds: delay) { [weak self] in
+    private var mayGiveReservation: Bool {
+        room.waitsForReservation && database.isReservationFree && takesLargeDocument(at: clock.nanoseconds)
+    }
+
+    /// Lets the next large document be written, if the reservation is free.
+    private func giveReservation() {
+        if database.isLeading, mayGiveReservation, let waiting = room.nextForRoom() {
+            database.noteReservationQueue(room.waitsForReservation)
+            largeWrites.prefersReservation = false
+            goOn(waiting)
+        }
+    }
+
+    private func pollLater() {
+        guard room.waitsForReservation || largeWrites.isPaused, !largeWrites.isPolling else { return }
+        largeWrites.isPolling = true
+        clock.schedule(afterNanoseconds: Self.pollNanoseconds) { [weak self] in
             guard let self else { return }
-            if clock.nanoseconds < latest, database.engine.writePressure >= LargeWritePace.pressureMax {
-                return endPause(after: Self.roomNanoseconds, atLatest: latest)
-            }
-            if clock.mustGiveWay() { clock.afterOthers { [weak self] in self?.endPause() } } else { endPause() }
+            largeWrites.poll(pressure: database.engine.writePressure, at: clock.nanoseconds)
+            dismissFromReservationQueue()
+            flush()
         }
     }
 
-    private func endPause() {
-        isPausing = false
-        flush()
+    /// Answers those who wait for the reservation and are not to go on: on a full disk it never becomes free.
+    private func dismissFromReservationQueue() {
+        guard database.isLeading else { return }
+        let ended = room.waitingForRoom.compactMap { waiting in reasonToEnd(waiting).map { (waiting, $0) } }
+        room.unseat(fromRoom: ended.map(\.0))
+        database.noteReservationQueue(room.waitsForReservation)
+        for (waiting, reason) in ended { finish(waiting, .failure(reason)) }
     }
-}
 
-extension GroupRequest {
-    /// Whether it fills a collection's copy, which has a pace of its own, or has to catch up with clients.
-    fileprivate var isForCopy: Bool { WriteBody(body).makesWay != nil }
+    private func goOn(_ waiting: Waiting) {
+        if let reason = reasonToEnd(waiting) {
+            finish(waiting, .failure(reason))
+        } else {
+            evaluate(waiting, isNew: false)
+        }
+    }
 
-    /// Whether that copy has to catch up. The pace of any other knows nothing of a large document's pieces.
-    fileprivate var isForCopyInHurry: Bool { WriteBody(body).makesWay == false }
+    /// Why a large write that waited is not to go on.
+    private func reasonToEnd(_ waiting: Waiting) -> GroupFailure? {
+        interruption(of: waiting) ?? lateness(of: waiting) ?? refusalToGoOn(waiting)
+    }
+
+    func interruption(of waiting: Waiting) -> GroupFailure? {
+        waiting.isInterrupted ? .error(QueryError(.interrupted, "operation was interrupted")) : nil
+    }
 }

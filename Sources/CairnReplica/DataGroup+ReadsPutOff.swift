@@ -2,29 +2,23 @@ import CairnDatabase
 
 // Reads for which a turn has no time. Together they have one place among the loop's work, however many they are.
 extension DataGroup {
-    struct ReadPutOff {
-        let completion: (Result<GroupReply, GroupFailure>) -> Void
-        let resume: (DataGroup) -> Void
-    }
-
     /// Calls `resume` in a later turn, or `completion` if the replica is closed before.
     func putOff(
         _ request: GroupRequest, _ completion: @escaping (Result<GroupReply, GroupFailure>) -> Void,
         resume: @escaping (DataGroup) -> Void
     ) {
-        readsPutOff.append(ReadPutOff(completion: completion, resume: resume), to: request.collection)
+        readsPutOff.append(DeferredReads.Read(completion: completion, resume: resume), to: request.collection)
         comeBackToReads()
     }
 
     func dismissReadsPutOff() {
-        for read in exchange(&readsPutOff, with: FairQueue()).elements {
+        for read in readsPutOff.removeAll() {
             read.completion(.failure(.unavailable("the replica of group \(group.rawValue) was closed")))
         }
     }
 
     private func comeBackToReads() {
-        guard !comesBackToReads, !readsPutOff.isEmpty else { return }
-        comesBackToReads = true
+        guard readsPutOff.beginSchedule() else { return }
         clock.afterOthers { [weak self] in self?.resumeReads() }
     }
 
@@ -34,7 +28,7 @@ extension DataGroup {
             clock.noteStep(since: now, waiting: readsPutOff.count)
             if clock.isTurnOver { break }
         }
-        comesBackToReads = false
+        readsPutOff.endSchedule()
         comeBackToReads()
     }
 }

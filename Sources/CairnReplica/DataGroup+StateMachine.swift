@@ -34,24 +34,13 @@ extension DataGroup: ReplicatedStateMachine {
             let unpacked = unpacking.isEmpty ? nil : unpacking[entry.index]
             try database.apply(index: index, term: term, payload: entry.payload, unpacked: unpacked?.entry)
             if unpacked != nil { unpacking[entry.index] = nil }
-            if !role.isLeader, group != .meta,
-                GroupDatabase.bytesWritten(by: entry.payload) < LargeWritePace.smallEntryBytes
-            {
-                largeWritePace.noteSmallEntry(
-                    writes: database.writesOfLastEntry, to: database.collectionWritten(by: entry.payload),
-                    at: clock.nanoseconds)
-            }
         case .empty: try database.applyEmpty(index: index, term: term)
         case .configuration: try database.applyConfiguration(index: index, term: term, payload: entry.payload)
         }
     }
 
     private func noteApplied() {
-        let applied = database.appliedPosition
-        while let first = inFlight.first, first.position <= applied {
-            bytesInFlight -= first.bytes
-            inFlight.removeFirst()
-        }
+        window.noteApplied(through: database.appliedPosition)
         if !unpacking.isEmpty { unpackNext() }
         endWatches(.met)
         beginTermIfReady()
@@ -68,7 +57,7 @@ extension DataGroup: ReplicatedStateMachine {
         case (.follower, .leader): break
         }
         if case .leader = role {
-            resumesAfter = LogIndex(rawValue: 0)
+            hasLostTip = false
             beginTermIfReady()
         }
     }
@@ -178,7 +167,7 @@ extension DataGroup: ReplicatedStateMachine {
         endTerm("the node is shutting down")
         unpacking = [:]
         // Threads that read for nobody any more would keep the node from its end.
-        for interruption in running.values { interruption.raise() }
+        running.interruptAll()
         loseOffice()
         deliver()
         try database.engine.close()

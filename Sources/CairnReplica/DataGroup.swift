@@ -51,69 +51,39 @@ public final class DataGroup {
     public internal(set) var role: ReplicaRole = .follower(leader: nil)
     /// Hears whom the replica takes for the leader, whenever its role changes.
     package var onLeaderChange: ((NodeID?) -> Void)?
-    /// Set while a leader whose tip was lost waits for what it proposed to be applied.
-    var resumesAfter = LogIndex(rawValue: 0)
+    /// True while a leader whose tip was lost waits for what it proposed to be applied.
+    var hasLostTip = false
 
     let room = WaitingRoom()
-    /// Whether writes that wait for room go before those that wait for their turn.
-    var crowdedGoFirst = false
-    /// Whether those that wait for room will be looked at again though nothing else happens here.
-    var looksForRoom = false
-    /// The same for those that wait for a transaction.
+    var window: ProposalWindow
+    var largeWrites = LargeWriteGate()
+    /// True while a timer is set for the requests that wait for a transaction.
     var looksAtBlocked = false
-    /// Reads that are under way among the readers, by the numbers that routers gave them.
-    var running: [UInt64: Interruption] = [:]
-    /// The last numbers that were to be interrupted and not found. Their reads may still wait in some queue.
-    var interruptedEarly = RecentTokens()
-    var readsPutOff = FairQueue<CollectionID, ReadPutOff>()
-    /// Whether those have their place among the loop's work.
-    var comesBackToReads = false
-    /// The same for parked writes.
+    var running = RunningRequests()
+    var readsPutOff = DeferredReads()
+    /// True while parked writes have their place among the loop's work.
     var comesBackToWrites = false
     /// Until when the open proposal waits for more of those; 0 when it does not.
     var herdGathersUntil: UInt64 = 0
     /// Answers to be given at the next flush.
     var deliveries: Deque<() -> Void> = []
-    /// Entries of this term that are not applied, oldest first.
-    var inFlight: Deque<(position: TipPosition, bytes: Int)> = []
-    var bytesInFlight = 0
     /// When sessions are looked over next, by the monotonic clock.
     var expiresSessionsAt: UInt64 = 0
     /// Of the documents whose time is over.
     var expiry = ExpiryPass()
     var changeLog = ChangeLogState()
-    /// Collections of which a read took long where it stood, and when.
-    private var slowReads: [CollectionID: UInt64] = [:]
-    private var costlyReads = CostlyReads()
     /// Of work that goes over whole collections.
     let backgroundPace: BackgroundPace
     /// Steps of such work that wait for their time.
     var postponedSteps = 0
-    let largeWritePace: LargeWritePace
-    /// Whether large writes wait for the end of a pause.
-    var isPausing = false
-    /// The last entry with a large document, and until when followers are waited for that lack it.
-    var largeEntry: (index: LogIndex, until: UInt64)?
-    /// Large writes that have their turn, and whose documents are being worked out on another thread.
-    var largeWritesAway = 0
-    /// Whether the next proposal is being packed on another thread.
-    var isPacking = false
     /// The large entries among those that are to be applied next.
     var unpacking: [LogIndex: Unpacking] = [:]
     /// The clock as evaluations are lent it; made once, because each write needs it.
     let readClock: () -> UInt64
     /// Of the indexes whose routers are gone.
     var indexBuilds = IndexBuilds()
-    /// When the next entry may be proposed, by the monotonic clock, while the engine is behind; 0 when it is not.
-    var throttledUntil: UInt64 = 0
     /// Whether followers are to hear at once of the commit of what is proposed by the end of this turn.
     var announcesCommits = false
-    /// Bytes of the requests that are in the open proposal.
-    var openBytes = 0
-    /// What the shares of large writes since the last entry count for; see ``gathersShares``.
-    var sharedBytes = 0
-    /// Since when that proposal has waited, with no entry of this group before it.
-    var heldBackSince: UInt64?
 
     /// For the shell's use: whether this group is among those that it flushes.
     public var isListed = false
@@ -125,14 +95,13 @@ public final class DataGroup {
     ///   - readers: where reads go that have to wait; without, they are waited for.
     ///   - options: ``GroupDatabaseOptions/cursorSeed`` of `databaseOptions` must be random.
     ///   - backgroundPace: one for all groups of a loop.
-    ///   - largeWritePace: likewise.
     ///   - openEngine: opens the tablet in the directory it is given; called again after a snapshot was installed.
     /// - Throws: what the engine or the file system say, unless it is that the tablet is damaged (``damage``).
     public init(
         group: GroupID, node: NodeID, directory: String, fileSystem: any FileSystem, clock: any RouterClock,
         readers: (any ReaderPool)? = nil, options: DataGroupOptions = DataGroupOptions(),
         databaseOptions: GroupDatabaseOptions = GroupDatabaseOptions(),
-        backgroundPace: BackgroundPace = BackgroundPace(), largeWritePace: LargeWritePace = LargeWritePace(),
+        backgroundPace: BackgroundPace = BackgroundPace(),
         openEngine: @escaping (String) throws -> Engine
     ) throws {
         self.group = group
@@ -143,7 +112,7 @@ public final class DataGroup {
         self.readers = readers
         self.options = options
         self.backgroundPace = backgroundPace
-        self.largeWritePace = largeWritePace
+        window = ProposalWindow(options)
         readClock = { clock.nanoseconds }
         self.openEngine = openEngine
         let tablet = try TabletDirectory.current(in: directory, fileSystem)
@@ -196,7 +165,6 @@ public final class DataGroup {
     public func execute(_ request: GroupRequest, completion: @escaping (Result<GroupReply, GroupFailure>) -> Void) {
         if request.operation == .buildIndex { noteIndexBuild(request) }
         if executeForStream(request, completion) { return }
-        largeWritePace.note(request, to: group, clock)
         carryOut(request, completion: completion)
     }
 
@@ -205,7 +173,7 @@ public final class DataGroup {
             return completion(.failure(.unavailable("this node does not read several groups together")))
         }
         if request.operation == .interrupt { return completion(.success(interrupt(request))) }
-        if !request.operation.isWrite, mustWait(request) {
+        if !request.operation.isWrite, readsPutOff.isSlow(request.collection, at: clock.nanoseconds), clock.isTurnOver {
             // Many may ask for large documents at once, and each answer takes a while to put together. Quick questions
             // do not wait behind them.
             return putOff(request, completion) { $0.start(request, completion) }
@@ -277,28 +245,12 @@ public final class DataGroup {
         return ended
     }
 
-    /// Whether reads of the same collection have taken long lately.
-    private func isSlow(_ request: GroupRequest) -> Bool {
-        guard !slowReads.isEmpty, let last = slowReads[request.collection] else { return false }
-        if clock.nanoseconds &- last < Self.slowReadMemoryNanoseconds { return true }
-        slowReads[request.collection] = nil
-        return false
-    }
-
-    private func mustWait(_ read: GroupRequest) -> Bool {
-        if isSlow(read), clock.isTurnOver { return true }
-        return costlyReads.contains(read.collection, at: clock.nanoseconds) && !read.isShort && clock.mustGiveWay()
-    }
-
-    private static let slowReadNanoseconds: UInt64 = 5_000_000
-    private static let slowReadMemoryNanoseconds: UInt64 = 5_000_000_000
-
     var notLeader: GroupFailure {
         let leader = consensus?.leader(of: group)
         return .notLeader(hint: leader == node ? nil : leader)
     }
 
-    /// As ``notLeader`` for what was begun here: of a write that has done its first shares another leader must not
+    /// As ``notLeader`` for what was begun here: of a write that has had its first slices another leader must not
     /// think that nothing was done.
     func officeLost(by waiting: Waiting) -> GroupFailure {
         waiting.isBegun ? .unavailable(outcomeLost) : notLeader
@@ -326,7 +278,9 @@ public final class DataGroup {
     func refusalToGoOn(_ waiting: Waiting) -> GroupFailure? {
         let request = waiting.request
         // What else was begun ends soon; a large document that still waits does not on a full disk.
-        guard request.operation == .update || waiting.prepared?.waitsForRoom == true, let consensus else { return nil }
+        guard request.operation == .update || waiting.prepared?.waitsForReservation == true, let consensus else {
+            return nil
+        }
         let space = consensus.room(for: group)
         // "Not the leader" would mean that nothing was done. If the office goes, the end of the term says so.
         if case .moving = space { return nil }
@@ -348,8 +302,7 @@ public final class DataGroup {
             completion(stamped(answer.result, for: request, course))
             // What it took to send a large document on counts, too.
             let ended = noteWork(on: request, from: began)
-            if ended &- began > Self.slowReadNanoseconds { slowReads[request.collection] = ended }
-            costlyReads.note(request.collection, from: began, to: ended)
+            readsPutOff.noteRead(of: request.collection, from: began, to: ended)
             return
         }
         let waiting = Waiting(request, noteWork(on: request, from: began), completion)
@@ -369,18 +322,13 @@ public final class DataGroup {
         let began = clock.nanoseconds
         let evaluation = database.evaluate(
             waiting.request, clock.context(at: began), mode: mode ?? readMode, prepared: waiting.prepared,
-            share: share(of: waiting, beginningAt: began), course: &waiting.course)
+            slice: slice(beginningAt: began), course: &waiting.course)
         if exchange(&waiting.course.startsOver, with: false) { waiting.prepared = nil }
-        noteShare(of: waiting, evaluation, from: began, to: noteWork(on: waiting.request, from: began))
+        noteWork(on: waiting.request, from: began)
         if evaluation.wrote {
             waiting.place = 0
             waiting.wroteAt = database.lastPosition
-            // A share of a large request makes a whole entry.
-            if case .unfinished = evaluation.outcome {
-                openBytes += options.batchBytes
-            } else {
-                openBytes += waiting.byteCount
-            }
+            if case .unfinished = evaluation.outcome { endSlice() } else { window.noteWrite(bytes: waiting.byteCount) }
         }
         let isSettled =
             evaluation.restsOn <= database.appliedPosition || options.defects.contains(.answerBeforeCommit)
@@ -419,9 +367,9 @@ public final class DataGroup {
         case .again: room.seat(waiting, until: .applied(evaluation.restsOn))
         case .unfinished(let prepared):
             waiting.prepared = prepared
-            if prepared.waitsForRoom {
+            if prepared.waitsForReservation {
                 room.seat(waiting, until: .room)
-                database.noteWaitForRoom(true)
+                database.noteReservationQueue(true)
             } else {
                 let isApplied = evaluation.restsOn <= database.appliedPosition
                 room.seat(waiting, until: isApplied ? .turn : .applied(evaluation.restsOn))
@@ -485,10 +433,7 @@ public final class DataGroup {
     }
 
     func finish(_ waiting: Waiting, _ result: Result<GroupReply, GroupFailure>) {
-        if waiting.isLarge {
-            largeWritePace.underWay -= 1
-            database.endShipment(of: waiting.prepared)
-        }
+        database.endShipment(of: waiting.prepared)
         room.release(waiting)
         waiting.completion(stamped(result, for: waiting.request, waiting.course, wroteAt: waiting.wroteAt))
     }
@@ -517,9 +462,7 @@ public final class DataGroup {
     public func checkInvariants() {
         room.checkInvariants(hasTip: database.isLeading, hasOffice: role.isLeader)
         precondition(role.isLeader || !database.isLeading, "\(group) evaluates writes on a follower")
-        precondition(database.isLeading || inFlight.isEmpty, "\(group) has entries in flight without a tip")
-        let bytes = inFlight.reduce(0) { $0 + $1.bytes }
-        precondition(bytes == bytesInFlight, "\(group) counts \(bytesInFlight) bytes in flight, and has \(bytes)")
+        window.checkInvariants(hasTip: database.isLeading)
         database.checkInvariants()
     }
 
@@ -527,14 +470,11 @@ public final class DataGroup {
 
     func beginTermIfReady() {
         guard case .leader(let term) = role, !database.isLeading, database.appliedTerm == term.rawValue else { return }
-        if resumesAfter.rawValue == .max {
+        if hasLostTip {
             // Everything that this leader proposed is applied once the log has nothing beyond the applied index.
-            guard lastProposed <= appliedIndex else { return }
-            resumesAfter = LogIndex(rawValue: 0)
+            guard window.lastProposed <= appliedIndex else { return }
+            hasLostTip = false
         }
         database.beginTerm(term.rawValue)
     }
-
-    /// The last entry that this replica proposed.
-    var lastProposed = LogIndex(rawValue: 0)
 }

@@ -3,7 +3,7 @@ import CairnDatabase
 
 extension GroupRequest {
     /// Whether it looks like what a client expects to be answered at once.
-    var isSmall: Bool {
+    private var isSmall: Bool {
         switch operation {
         case .find, .count, .findAndModify: body.byteCount < 1 << 10
         case .insert, .update, .delete:

@@ -15,12 +15,8 @@ final class Waiting {
     var wroteAt: TipPosition = 0
     /// Whether nobody waits for the answer any more.
     var isInterrupted = false
-    /// Whether it counts among the loop's large writes.
-    var isLarge = false
     /// Its place among those that wait for room, which it keeps until it has written something; 0 for none.
     var place: UInt64 = 0
-    /// When it sent the pieces that it waits for.
-    var sentPiecesAt: UInt64?
 
     init(
         _ request: GroupRequest, _ now: UInt64, _ completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
@@ -32,11 +28,8 @@ final class Waiting {
         deadline = request.budgetMilliseconds == 0 ? nil : now + UInt64(request.budgetMilliseconds) * 1_000_000
     }
 
-    /// Whether a share of it is written, so that another leader must not think that nothing was done.
+    /// Whether a slice of it is written, so that another leader must not think that nothing was done.
     var isBegun: Bool { prepared?.isBegun == true }
-
-    /// Whether a third of its time is over. It would rather be a burden to others than fail.
-    func isInHurry(at now: UInt64) -> Bool { isLate(at: now &+ UInt64(request.budgetMilliseconds) * 2_000_000 / 3) }
 
     func isLate(at now: UInt64) -> Bool { deadline.map { $0 < now } ?? false }
 }

@@ -19,7 +19,7 @@ final class WaitingRoom {
         case applied(TipPosition, answer: GroupAnswer? = nil, wrote: Bool = false)
         /// Writes can be evaluated in this term, and the loop has time for one. Collections take turns.
         case term
-        /// Others have had their turn, so a large write may do its next share.
+        /// Others have had their turn, so a large write may have its next slice.
         case turn
         /// Little is under way, so a large document may be written.
         case room
@@ -133,10 +133,7 @@ final class WaitingRoom {
 
     func nextForTurn() -> Waiting? { forTurn.popFirst() }
 
-    var waitsForRoom: Bool { !forRoom.isEmpty }
-
-    /// Whether one of those that have waited for room longest is in a hurry.
-    func hasHurryForRoom(at now: UInt64) -> Bool { forRoom.prefix(16).contains { $0.isInHurry(at: now) } }
+    var waitsForReservation: Bool { !forRoom.isEmpty }
 
     func nextForRoom() -> Waiting? { forRoom.popFirst() }
 
@@ -165,7 +162,7 @@ final class WaitingRoom {
 
     // MARK: - Who may not
 
-    /// The large write with that token, while it waits for its next share.
+    /// The large write with that token, while it waits for its next slice.
     func pausedWrite(token: UInt64) -> Waiting? {
         held.first { $0.answer == nil && $0.waiting.request.token == token }?.waiting
             ?? forTurn.first { $0.request.token == token } ?? forRoom.first { $0.request.token == token }

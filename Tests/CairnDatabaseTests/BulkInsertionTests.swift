@@ -16,11 +16,11 @@ import Testing
         var documents = (0..<300).map { ["_id": Value($0)] as Document }
         (documents[40], documents[50]) = (["_id": 39], ["_id": [1]])
         let request = group.request(.insert, ["ordered": false], documents)
-        let share = WriteShare(now: { 0 }, endsAt: 1)
+        let slice = WriteSlice(now: { 0 }, endsAt: 1)
         var (prepared, reply) = (PreparedWrite?.none, Document?.none)
         for _ in 0..<20 where reply == nil {
             let evaluation = group.database.evaluate(
-                request, group.context, mode: .cacheOnly, prepared: prepared, share: share)
+                request, group.context, mode: .cacheOnly, prepared: prepared, slice: slice)
             switch evaluation.outcome {
             case .answer(let answer): reply = try answer.result.get().body
             case .deferred(let read): prepared = read.run().preparedWrite

@@ -4,6 +4,10 @@ import Testing
 
 @testable import CairnDatabase
 
+private protocol HasInput { var input: Document { get } }
+
+extension Computed: HasInput {}
+
 /// Writes whose expressions take long for one document.
 @Suite struct DocumentWorkTests {
     let group: TestGroup
@@ -31,17 +35,18 @@ import Testing
     /// - Returns: its reply, and what other threads have worked out for it, with the `_id` of each document.
     private func run(
         _ operation: GroupOperation, _ statements: [Document], body: Document = [:], meanwhile: () throws -> Void = {}
-    ) throws -> (reply: Document, elsewhere: [DocumentWork.Kind: Set<Value>]) {
+    ) throws -> (reply: Document, elsewhere: [String: Set<Value>]) {
         let request = group.request(operation, body, statements, session: .test(1, 1))
         var prepared: PreparedWrite?
-        var elsewhere: [DocumentWork.Kind: Set<Value>] = [:]
+        var elsewhere: [String: Set<Value>] = [:]
         for _ in 0..<100 {
             switch try group.step(request, .cacheOnly, &prepared) {
             case .reply(let reply): return (reply.body, elsewhere)
             case .failure(let failure): throw failure
             case nil: try meanwhile()
             }
-            for (kind, done) in (prepared?.done ?? [:]).values.joined() {
+            for slot in (prepared?.done ?? [:]).values.flatMap({ Mirror(reflecting: $0).children }) {
+                guard let kind = slot.label, let done = slot.value as? any HasInput else { continue }
                 elsewhere[kind, default: []].insert(done.input["_id"] ?? .null)
             }
         }
@@ -56,7 +61,7 @@ import Testing
         let (reply, elsewhere) = try run(
             .update, [["q": ["$expr": Self.count], "u": [["$set": .document(change)]], "multi": true]])
         #expect(reply["n"] == 3 && reply["nModified"] == (field == "v" ? 3 : 0))
-        #expect(elsewhere == [.match: [0, 1, 2], .change: [0, 1, 2]])
+        #expect(elsewhere == ["match": [0, 1, 2], "change": [0, 1, 2]])
         #expect(try group.find([:]).allSatisfy { $0[field] == Self.n })
     }
 
@@ -68,7 +73,7 @@ import Testing
                 ["q": ["_id": 0], "u": ["$inc": ["k": 1]]],
                 ["q": ["n": Self.n, "new": true], "u": [["$set": ["v": Self.count]]], "upsert": true],
             ])
-        #expect(reply["n"] == 2 && elsewhere[.upsert] != nil)
+        #expect(reply["n"] == 2 && elsewhere["upsert"] != nil)
         #expect(try group.ids(["v": Self.n]) == [reply["upserted"]?.asArray?[0]?.asDocument?["_id"]])
         #expect(try group.ids(["k": 1]) == [0])
     }
@@ -77,14 +82,14 @@ import Testing
         try group.start(validator: ["$expr": ["$eq": [Self.count, Self.n]]])
         let (reply, elsewhere) = try run(.insert, [["_id": 0, "n": Self.n], ["_id": 1, "n": 30_001]])
         #expect(reply["n"] == 1 && reply["writeErrors"]?.asArray?[0]?.asDocument?["code"] == 121)
-        #expect(elsewhere == [.validation: [0, 1]])
+        #expect(elsewhere == ["validation": [0, 1]])
     }
 
     @Test func F10_aLongArrayIsChangedElsewhere() throws {
         try group.start()
         try group.insert(["_id": 1, "a": .array(BSONArray((0..<50_000).map { Value($0) }))])
         let (reply, elsewhere) = try run(.update, [["q": ["_id": 1], "u": ["$push": ["a": -1]]]])
-        #expect(reply["nModified"] == 1 && elsewhere == [.change: [1]])
+        #expect(reply["nModified"] == 1 && elsewhere == ["change": [1]])
         #expect(try group.ids(["a.50000": -1]) == [1])
     }
 
@@ -93,7 +98,7 @@ import Testing
         try group.insert(["_id": 1, "a": .array(BSONArray((0..<80_021).map { Value($0 * 7_919 % 80_021) }))])
         let change: Value = ["$push": ["a": ["$each": [-1], "$sort": 1]]]
         let (reply, elsewhere) = try run(.update, [["q": ["_id": 1], "u": change]])
-        #expect(reply["nModified"] == 1 && elsewhere == [.change: [1]])
+        #expect(reply["nModified"] == 1 && elsewhere == ["change": [1]])
         #expect(try group.ids(["a.0": -1, "a.80021": 80_020]) == [1])
     }
 
@@ -107,9 +112,9 @@ import Testing
         func increment(_ id: Value) throws -> Bool {
             sent += 1
             let statement: Document = ["q": ["_id": id], "u": ["$inc": ["k": 1]], "multi": .bool(areAboutMany)]
-            let share = WriteShare(now: { 0 }, endsAt: .max, takesLargeDocument: prepared?.holdsRoom != true)
+            let slice = WriteSlice(now: { 0 }, endsAt: .max, takesLargeDocument: prepared?.holdsReservation != true)
             let request = group.request(.update, [:], [statement], session: .test(2, sent))
-            let evaluation = group.database.evaluate(request, group.context, mode: .cacheOnly, share: share)
+            let evaluation = group.database.evaluate(request, group.context, mode: .cacheOnly, slice: slice)
             group.propose()
             try group.applyAll()
             return evaluation.wrote
@@ -156,7 +161,7 @@ import Testing
             "query": ["_id": 1], "update": ["$inc": ["n": 1]], "fields": ["v": Self.count], "new": .bool(isNew),
         ]
         let (reply, elsewhere) = try run(.findAndModify, [], body: body)
-        #expect(reply["value"] == ["_id": 1, "v": isNew ? 30_001 : 30_000] && elsewhere[.image] == [1])
+        #expect(reply["value"] == ["_id": 1, "v": isNew ? 30_001 : 30_000] && elsewhere["image"] == [1])
         #expect(try group.ids(["n": 30_001]) == [1])
     }
 
@@ -164,7 +169,7 @@ import Testing
         try start()
         let (reply, elsewhere) = try run(.update, [["q": ["_id": 1], "u": [["$set": ["v": Self.failing]]]]])
         #expect(reply["n"] == 0 && reply["writeErrors"]?.asArray?.count == 1)
-        #expect(elsewhere == [.change: [1]])
+        #expect(elsewhere == ["change": [1]])
     }
 
     @Test(arguments: [false, true])

@@ -154,7 +154,7 @@ import Testing
         try capped.insert(["_id": 1, "tags": tags(0..<30)])
         let request = capped.request(.insert, [:], [["_id": 2]])
         var prepared: PreparedWrite?
-        #expect(try capped.step(request, .cacheOnly, &prepared) == nil && prepared?.done[0]?[.evictions] != nil)
+        #expect(try capped.step(request, .cacheOnly, &prepared) == nil && prepared?.done[0]?.evictions != nil)
         if isChanged { try capped.update(["_id": 1], ["tags": tags(20..<50)]) }
         let entries = capped.log.count
         while try capped.step(request, .cacheOnly, &prepared) == nil {}
@@ -171,7 +171,7 @@ import Testing
         let request = group.request(.adopt, ["share": "keys"], keys, session: .test(1, 1))
         var prepared: PreparedWrite?
         while try group.step(request, .cacheOnly, &prepared) == nil {}
-        #expect(try prepared?.done[5]?[.entries] != nil && group.ids([:]).isEmpty)
+        #expect(try prepared?.done[5]?.entries != nil && group.ids([:]).isEmpty)
         try group.validate()
     }
 
@@ -191,7 +191,7 @@ import Testing
         try wide.start([.on(1, ["tags": 1])])
         let request = wide.request(.insert, [:], [["_id": 1, "tags": tags(0..<6_000)]])
         var prepared: PreparedWrite?
-        while prepared?.done[0]?[.entries] == nil { try #require(try wide.step(request, .cacheOnly, &prepared) == nil) }
+        while prepared?.done[0]?.entries == nil { try #require(try wide.step(request, .cacheOnly, &prepared) == nil) }
         prepared = nil
         #expect(wide.database.takeFreeingOfTables() != nil)
     }

@@ -219,21 +219,21 @@ import Testing
                 Issue.record("\(other.operation) did not wait")
                 return
             }
-            #expect(progress.waitsForRoom)
+            #expect(progress.waitsForReservation)
             waiting.append(progress)
         }
         #expect(isDone(evaluate(group.request(.insert, [:], [["_id": 3, "u": 3]]))))
         for (other, progress) in zip(others, waiting) {
-            #expect(!group.database.hasRoomForLargeDocument)
+            #expect(!group.database.isReservationFree)
             group.propose()
             try group.applyAll()
-            #expect(group.database.hasRoomForLargeDocument)
-            group.database.noteWaitForRoom(true)
+            #expect(group.database.isReservationFree)
+            group.database.noteReservationQueue(true)
             if case .unfinished = evaluate(other).outcome {} else { Issue.record("it came later and went first") }
-            group.database.noteWaitForRoom(false)
+            group.database.noteReservationQueue(false)
             var evaluation = evaluate(other, progress)
             if case .deferred(let change) = evaluation.outcome {
-                #expect(change.holdsRoom && other.operation != .insert)
+                #expect(change.holdsReservation && other.operation != .insert)
                 evaluation = evaluate(other, change.run().preparedWrite)
             }
             #expect(isDone(evaluation))

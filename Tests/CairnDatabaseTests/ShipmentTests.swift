@@ -89,7 +89,7 @@ import Testing
         let (first, second) = (installation(epoch: 7), installation(epoch: epoch))
         let begun = try group.sendSome(of: first)
         var waiting: PreparedWrite?
-        while waiting?.waitsForRoom != true { try #require(try group.step(second, .cacheOnly, &waiting) == nil) }
+        while waiting?.waitsForReservation != true { try #require(try group.step(second, .cacheOnly, &waiting) == nil) }
         try group.finish(first, from: begun)
         try group.finish(second, from: waiting)
         #expect(group.database.catalog[TestGroup.collection]?.epoch == max(7, epoch))
@@ -117,7 +117,7 @@ import Testing
         let (first, second) = (group.request(.insert, [:], [large(1)]), group.request(.insert, [:], [large(2)]))
         let begun = try group.sendSome(of: first)
         var waiting: PreparedWrite?
-        #expect(try group.step(second, .cacheOnly, &waiting) == nil && waiting?.waitsForRoom == true)
+        #expect(try group.step(second, .cacheOnly, &waiting) == nil && waiting?.waitsForReservation == true)
         try group.insert(["_id": 3, "n": 3])
         #expect(try group.ids([:]) == [3])
         try group.finish(first, from: begun)
@@ -151,7 +151,7 @@ import Testing
             try group.reopen()
             try group.lead(term: 2)
         }
-        #expect(group.database.hasOrphanedPieces && group.database.hasRoomForLargeDocument)
+        #expect(group.database.hasOrphanedPieces && group.database.isReservationFree)
         if byNextShipment {
             #expect(try group.finish(group.request(.insert, [:], [large(2)]))["n"] == 1)
         } else {
@@ -230,7 +230,7 @@ import Testing
         }
         let outcome = group.database.evaluate(request, group.context, mode: .cacheOnly, prepared: prepared).outcome
         guard case .deferred(let read) = outcome else { throw DatabaseError(.malformed, "nothing was put aside") }
-        #expect(read.holdsRoom)
+        #expect(read.holdsReservation)
         try group.finish(request, from: read.run().preparedWrite)
         #expect(try group.find([:]) == [large(1)] && longestEntry < 100_000)
     }

@@ -18,7 +18,7 @@ import Testing
 
         init(_ request: GroupRequest, in group: TestGroup) { (self.request, self.group) = (request, group) }
 
-        var isChecked: Bool { prepared?.done[0]?[.uniqueness] != nil }
+        var isChecked: Bool { prepared?.done[0]?.uniqueness != nil }
         var mark: TransactionMark? { request.transaction.map(course.mark) }
         var reply: Document? { try? answer?.result.get().body }
         var error: Document? { reply?["writeErrors"]?.asArray?[0]?.asDocument }

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnDefects
 import CairnQuery
 import CairnStorage
 
@@ -98,27 +97,24 @@ struct IndexChanges {
     }
 }
 
-extension Evaluator {
-    /// Compares the entries of `old` and `new`, which have the same record key, and checks uniqueness against the tip.
+extension IndexChanges {
+    /// Compares the entries of a document before and after a change, and checks uniqueness against the tip.
     ///
-    /// - Parameters:
-    ///   - old: nil for an insertion.
-    ///   - new: nil for a deletion.
-    ///   - touched: the paths that may differ, when that is known; indexes that have nothing to do with them are left out.
-    ///   - statement: its place in the request; nil when it cannot be put aside.
-    /// - Throws: ``QueryError`` 11000 when a unique index has another document under one of the new entries;
-    ///   ``Unprepared`` when another thread has to find that out.
-    func indexChanges(
-        _ collection: CollectionState, record: [UInt8], old: Document?, new: Document?, touched: [String]? = nil,
-        of statement: Int? = nil
-    ) throws -> IndexChanges {
+    /// - Parameter touched: the paths that may differ, when that is known. Indexes on other paths are left out.
+    /// - Throws: ``QueryError`` 11000 when a unique index has another document under one of the new entries.
+    static func validate(
+        _ change: DocumentChange, touched: [String]?, _ write: inout WriteOperation
+    ) throws -> WriteStep<IndexChanges> {
+        let (collection, record, term) = (change.collection, change.key, write.term)
+        var known: [IndexID: EntryDifference]?
+        let many = try prepareMany(of: change, in: collection.indexes, touched: touched, &write)
+        if let need = many.need(orUse: { known = $0 }) { return .needs(need) }
         var changes = IndexChanges()
-        changes.written.reserveCapacity(new == nil ? 0 : collection.indexes.count)
-        let known = try longDifferences(collection.indexes, record: record, old: old, new: new, touched, of: statement)
+        changes.written.reserveCapacity(change.new == nil ? 0 : collection.indexes.count)
         for index in collection.indexes {
             if let touched, !index.extractor.mayChange(with: touched) { continue }
             guard index.isMaintained else {
-                if new != nil { try requireUniqueness(of: index, in: collection) }
+                if change.new != nil { try requireUniqueness(of: index, in: collection) }
                 if !index.flags.contains(.abandoned) { changes.newFlags.append((index.id, .abandoned)) }
                 continue
             }
@@ -127,44 +123,51 @@ extension Evaluator {
                 if let difference = known?[index.id] {
                     changes.add(difference)
                 } else {
-                    try changes.add(index, record: record, old: old, new: new, options)
+                    try changes.add(index, record: record, old: change.old, new: change.new, term.options)
                 }
             if isMultikey, !index.isMultikey { changes.newFlags.append((index.id, .multikey)) }
             guard index.descriptor.isUnique else { continue }
-            if hasTransactions || !journals.isEmpty {
+            let values = UniqueValues(of: change)
+            if term.hasTransactions || !term.journals.isEmpty {
                 // A value that is given up is not free before the commit.
                 for entry in changes.written[first...].map(\.key) + changes.removed[removedBefore...] {
-                    try claim(index.uniquePart(of: entry, record: record), in: collection)
+                    let value = index.uniquePart(of: entry, record: record)
+                    if let need = try values.claim(value, write) { return .needs(need) }
                 }
             }
-            guard let new else { continue }
-            for entry in changes.written[first...] where try isTaken(index, entry.key, record: record, for: statement) {
-                throw try duplicate(entry.key, in: index, collection, of: new, known == nil ? nil : statement)
+            for entry in changes.written[first...] {
+                if let need = try values.validate(entry.key, in: index, isOneOfMany: known != nil, &write) {
+                    return .needs(need)
+                }
             }
         }
-        if let known, let statement {
+        if let known {
             let unique = collection.indexes.filter(\.descriptor.isUnique).flatMap { index in
                 (known[index.id]?.changes.bulks ?? []).map { UniqueBulk($0, in: index, record: record) }
             }
-            try requireFree(unique, of: new ?? old ?? Document(), in: collection, statement)
+            if let need = try UniqueValues(of: change).validate(unique, &write) { return .needs(need) }
         }
-        return changes
+        return .ready(changes)
     }
 
-    /// Has another thread work the entries out where they are many; nil where they are not.
-    func longDifferences(
-        _ indexes: [IndexState], record: [UInt8], old: Document?, new: Document?, _ touched: [String]?,
-        of statement: Int?
-    ) throws -> [IndexID: EntryDifference]? {
-        let few = options.entriesOfDocumentAtOnce
-        guard max(old?.byteCount ?? 0, new?.byteCount ?? 0) > few, isBounded, statement != nil else { return nil }
+    /// Has a worker compute the entries where they are many; nil where they are not.
+    static func prepareMany(
+        of change: DocumentChange, in indexes: [IndexState], touched: [String]?, _ write: inout WriteOperation
+    ) throws -> WriteStep<[IndexID: EntryDifference]?> {
+        let few = write.term.options.entriesOfDocumentAtOnce
+        guard max(change.old?.byteCount ?? 0, change.new?.byteCount ?? 0) > few, write.canOffload,
+            change.statement != nil
+        else { return .ready(nil) }
+        let (record, old, new) = (change.key, change.old, change.new)
         let indexes = indexes.filter { $0.isMaintained && touched.map($0.extractor.mayChange(with:)) != false }
-        guard [old, new].contains(where: { EntryEstimate.isMore(than: few, of: $0, in: indexes) }) else { return nil }
+        guard [old, new].contains(where: { EntryEstimate.isMore(than: few, of: $0, in: indexes) }) else {
+            return .ready(nil)
+        }
         // Of many who change one document side by side, all but one would work in vain; and the entries of a small
         // document may be as large as the largest.
-        if mayWaitForRoom, !hasWritten { try requireRoom() }
-        let (document, isProposed) = (new ?? old ?? Document(), transaction == nil)
-        let known = try work(.entries, on: document, replacing: old, of: statement, isLong: true) { [options] in
+        if write.takesReservation, !write.hasWritten, let need = write.reserve() { return .needs(need) }
+        let (document, isProposed, options) = (new ?? old ?? Document(), write.transaction == nil, write.term.options)
+        let step = try write.prepare(\.entries, from: document, replacing: old, of: change.statement, isLong: true) {
             var (differences, byteCount, singleCount) = ([IndexID: EntryDifference](), 0, 0)
             for index in indexes {
                 let difference = try EntryDifference(
@@ -180,12 +183,14 @@ extension Evaluator {
             }
             return differences
         }
-        for bulk in known.values.flatMap(\.changes.bulks) { largeTables.keep(bulk.table) }
-        return known
+        return step.then { known in
+            for bulk in known.values.flatMap(\.changes.bulks) { write.term.largeTables.keep(bulk.table) }
+            return .ready(known)
+        }
     }
 
     /// - Throws: code 117 when an index that is not maintained is unique, until its successor can see to that.
-    private func requireUniqueness(of index: IndexState, in collection: CollectionState) throws(QueryError) {
+    private static func requireUniqueness(of index: IndexState, in collection: CollectionState) throws(QueryError) {
         guard index.descriptor.isUnique, index.descriptor.predecessor == nil,
             !collection.indexes.contains(where: {
                 $0.descriptor.predecessor == index.id && $0.isReady && $0.isMaintained
@@ -195,15 +200,5 @@ extension Evaluator {
             .conflictingOperationInProgress,
             "the unique index \(index.descriptor.name) was made by other collation rules and is rebuilt once all nodes "
                 + "run the same build: try again then")
-    }
-
-    func write(_ changes: IndexChanges, in collection: CollectionState) throws {
-        for (id, new) in changes.newFlags {
-            let flags = catalog.flags(of: collection.id, id).union(new)
-            try putSystem(.indexFlags(collection.id, id), [flags.rawValue])
-        }
-        if !options.defects.contains(.leaveOldIndexEntries) { for entry in changes.removed { delete(entry) } }
-        for entry in changes.written { put(entry.key, entry.value[...]) }
-        for bulk in changes.bulks { write(bulk) }
     }
 }

@@ -24,11 +24,12 @@ public struct JointRead: Sendable {
             request: request, context: context, version: version)
         query.joint[request.collection] = own
         do {
-            query.joined = try GroupDatabase.joinedCollections(of: request) { (id, epoch) throws in
+            let found = try GroupDatabase.joinedCollections(of: request) { (id, epoch) throws in
                 let joined = try JointCollection(id, epoch: epoch, in: shares, at: version)
                 query.joint[id] = joined
                 return joined.whole
             }
+            query.joined = found ?? [:]
         } catch {
             throw GroupFailure(wrapping: error)
         }
@@ -41,7 +42,7 @@ public struct JointRead: Sendable {
     /// - Returns: nil when it is not: then ``run(isOverdue:)`` does it.
     public func runBriefly() -> GroupAnswer? {
         do {
-            guard case .found(let result) = try query.runInMemory() else { return nil }
+            guard let result = try query.runInMemory() else { return nil }
             return Self.answer(result)
         } catch {
             noteDamage(error)

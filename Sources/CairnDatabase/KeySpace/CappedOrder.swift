@@ -121,17 +121,21 @@ extension ReadView {
     }
 
     /// Goes through a part of the order until `body` returns false.
+    ///
+    /// - Returns: false if it gave up before, with more than `passedMax` deletions between two entries.
+    @discardableResult
     func walkCappedOrder(
         _ collection: CollectionID, _ sequences: Range<UInt64>, passedMax: Int? = nil,
         _ body: (UInt64, CappedOrder.Entry) throws -> Bool
-    ) throws {
-        guard !sequences.isEmpty else { return }
+    ) throws -> Bool {
+        guard !sequences.isEmpty else { return true }
         let cursor = try range(
             lower: CappedOrder.orderKey(collection, sequences.lowerBound)[...],
             upper: CappedOrder.orderKey(collection, sequences.upperBound)[...], passedMax: passedMax)
         while try cursor.next(),
             try body(CappedOrder.sequence(ofOrder: cursor.key), CappedOrder.Entry(decoding: cursor.value))
         {}
+        return !cursor.hasGivenUp
     }
 
     /// The next sequences that have a document, and the range in which no others have one.

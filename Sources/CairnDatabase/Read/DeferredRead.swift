@@ -70,17 +70,17 @@ public struct DeferredRead: Sendable {
         return filter?["_id"].map(KeySpace.isPlainID) ?? false
     }
 
-    /// Whether it is for the large write whose turn it is. Others wait until that is back.
-    package var holdsRoom: Bool {
-        if case .preparation(let preparation) = work { preparation.known.holdsRoom } else { false }
+    /// True if it is for the large write that holds the group's reservation. Others wait until that is back.
+    package var holdsReservation: Bool {
+        if case .preparation(let preparation) = work { preparation.known.holdsReservation } else { false }
     }
 
-    /// Whether it is for that write, or works out or checks many index entries for any.
+    /// True if it is for that write, or makes or checks many index entries for any.
     package var isForLargeWrite: Bool {
-        guard case .preparation(let preparation) = work, case .statement(let need) = preparation.purpose else {
+        guard case .preparation(let preparation) = work, case .work(let work) = preparation.purpose else {
             return false
         }
-        return holdsRoom || need.work?.kind == .entries || need.work?.kind == .uniqueness
+        return holdsReservation || work.isAboutEntries
     }
 
     /// What ends the work before its time; nil for work that is short.

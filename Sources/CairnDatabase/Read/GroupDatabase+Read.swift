@@ -31,97 +31,86 @@ extension GroupDatabase {
         case .statistics where catalog[request.collection] == nil: return answer(try statisticsOfNothing(request))
         default: break
         }
-        do {
-            let isStatistics = request.operation == .statistics
-            let collection =
-                isStatistics ? catalog[request.collection]! : try collectionForReading(request)
-            // Sizes are asked for by what a router remembers, which may name other groups or another collection.
-            if isStatistics, request.body.isEmpty, collection.epoch > request.epoch {
-                throw GroupFailure.staleEpoch(current: collection.epoch)
-            }
-            var version: Version?
-            var overlay: Overlay?
-            if let mark = request.transaction {
-                (version, overlay) = try beginRead(request, in: mark, of: collection, context, &course)
-            } else if request.readVersion != nil || staged.hasPending {
-                version = try readVersion(request, context, &course)
-            }
-            if request.operation == .find, overlay == nil,
-                let reply = try findByID(request, collection, version, context, mode)
-            {
-                return answer(reply)
-            }
-            var query = Query(
-                engine: engine, group: group, options: options, collection: collection, request: request,
-                context: context, version: version)
-            query.overlay = overlay
-            // Totals change with the entry that finishes a transaction, which is later than its writes.
-            if overlay == nil, version ?? .max >= staged.lastFinished { query.totalsEra = totalsTrust.era }
-            if version == nil, request.operation == .count {
-                query.recount = evaluator?.beginRecount(of: collection.id)
-            }
-            if request.operation == .aggregate || request.operation == .explain {
-                query.joined = try joinedCollections(request)
-            }
-            if version == nil, ReadBody(request.body).wantsSettledVersion {
-                query.settled = evaluator?.settledVersion(nowMilliseconds: context.nowMilliseconds)
-            }
-            if mode == .any { return answer(try reply(to: query, with: query.run())) }
-            let isTriedFirst =
-                !isElsewhere && !request.operation.scansEverything
-                && request.body.byteCount <= options.argumentBytesAtOnce && longShapes.isWorthTrying(request)
-            if isTriedFirst {
-                switch try query.runInMemory() {
-                case .found(let result):
-                    longShapes.note(request, wasShort: true)
-                    return answer(try reply(to: query, with: result))
-                case .tooLong: longShapes.note(request, wasShort: false)
-                case .onDisk: break
-                }
-            }
-            let pinned = version ?? engine.lastVersion
-            try engine.retain(pinned)
-            query.version = pinned
-            query.isRepeated = isTriedFirst
-            return Evaluation(
-                .deferred(
-                    DeferredRead(
-                        .query(query), isLong: !veryLongShapes.isWorthTrying(request),
-                        stepsMax: options.stepsOfShortReads)))
-        } catch let postponed as Postponed {
-            return Evaluation(.again, restsOn: postponed.until)
+        let isStatistics = request.operation == .statistics
+        guard let collection = isStatistics ? catalog[request.collection] : try collectionForReading(request) else {
+            return awaitingProposals
         }
+        // Sizes are asked for by what a router remembers, which may name other groups or another collection.
+        if isStatistics, request.body.isEmpty, collection.epoch > request.epoch {
+            throw GroupFailure.staleEpoch(current: collection.epoch)
+        }
+        var version: Version?
+        var overlay: Overlay?
+        if let mark = request.transaction {
+            if let wait = try beginRead(request, in: mark, of: collection, context, &course, overlay: &overlay) {
+                return wait
+            }
+            version = course.version
+        } else if request.readVersion != nil || staged.hasPending {
+            if let wait = try settleVersion(of: request, context, &course) { return wait }
+            version = request.readVersion ?? course.version
+        }
+        if request.operation == .find, overlay == nil,
+            let reply = try findByID(request, collection, version, context, mode)
+        {
+            return answer(reply)
+        }
+        var query = Query(
+            engine: engine, group: group, options: options, collection: collection, request: request,
+            context: context, version: version)
+        query.overlay = overlay
+        // Totals change with the entry that finishes a transaction, which is later than its writes.
+        if overlay == nil, version ?? .max >= staged.lastFinished { query.totalsEra = totalsTrust.era }
+        if version == nil, request.operation == .count {
+            query.recount = evaluator?.beginRecount(of: collection.id)
+        }
+        if request.operation == .aggregate || request.operation == .explain {
+            guard let joined = try joinedCollections(request) else { return awaitingProposals }
+            query.joined = joined
+        }
+        if version == nil, ReadBody(request.body).wantsSettledVersion {
+            query.settled = evaluator?.settledVersion(nowMilliseconds: context.nowMilliseconds)
+        }
+        if mode == .any { return answer(try reply(to: query, with: query.run())) }
+        let isTriedFirst =
+            !isElsewhere && !request.operation.scansEverything && request.body.byteCount <= options.argumentBytesAtOnce
+        if isTriedFirst, let result = try query.runInMemory() {
+            return answer(try reply(to: query, with: result))
+        }
+        let pinned = version ?? engine.lastVersion
+        try engine.retain(pinned)
+        query.version = pinned
+        query.isRepeated = isTriedFirst
+        return Evaluation(.deferred(DeferredRead(.query(query), stepsMax: options.stepsOfShortReads)))
     }
 
     private func answer(_ reply: GroupReply) -> Evaluation {
         Evaluation(.answer(.reply(reply)))
     }
 
-    /// The version to read at: nil for the newest.
+    /// Chooses the version of a read that names none and cannot take the newest; `course.version` is that then.
     ///
-    /// - Throws: ``Postponed`` or ``Locked`` when something has to be applied first.
-    private func readVersion(
-        _ request: GroupRequest, _ context: EvaluationContext, _ course: inout Course
-    ) throws -> Version? {
-        if let wanted = request.readVersion {
-            try requireFinal(wanted, for: request, context)
-            return wanted
-        }
+    /// - Returns: what the read has to wait for until its version is final.
+    private func settleVersion(
+        of request: GroupRequest, _ context: EvaluationContext, _ course: inout Course
+    ) throws -> Evaluation? {
+        if let wanted = request.readVersion { return try waitUntilFinal(wanted, for: request, context) }
         guard request.operation != .statistics else { return nil }
-        try awaitAcknowledged(request, &course)
+        if let wait = waitForAcknowledged(request, &course) { return wait }
         if course.version == nil, blocker(of: request, through: .max) == nil { return nil }
         // Those that were staged meanwhile may commit below the newest version. Later ones cannot, so this ends.
         let version = course.version ?? engine.lastVersion
         course.version = version
-        try requireFinal(version, for: request, context)
-        return version
+        return try waitUntilFinal(version, for: request, context)
     }
 
     /// Sees to it that what a request reads at `version` never changes any more.
     ///
-    /// - Throws: ``Postponed`` when the promise for the version has to get into the log first, or writes at or below it
-    ///   are still under way; ``Locked`` when a staged transaction may commit there.
-    func requireFinal(_ version: Version, for request: GroupRequest, _ context: EvaluationContext) throws {
+    /// - Returns: the wait, when the promise for the version has to get into the log first, writes at or below it are
+    ///   still under way, or a staged transaction may commit there.
+    func waitUntilFinal(
+        _ version: Version, for request: GroupRequest, _ context: EvaluationContext
+    ) throws -> Evaluation? {
         if let evaluator {
             guard evaluator.clock.observe(version, nowMilliseconds: context.nowMilliseconds) else {
                 throw QueryError(
@@ -130,12 +119,12 @@ extension GroupDatabase {
                 )
             }
             let position = try evaluator.promise(version, context)
-            guard position == 0 else { throw Postponed(until: position) }
+            guard position == 0 else { return Evaluation(.again, restsOn: position) }
         } else if version > engine.lastVersion {
             // A follower promises nothing, but what it has applied is final.
             throw GroupFailure.unavailable("version \(version) is not applied on this replica")
         }
-        if let id = blocker(of: request, through: version) { throw Locked(by: id) }
+        return blocker(of: request, through: version).map(blocked(by:))
     }
 
     /// The shortest way: nothing but `{_id: value}`. Nil when the request is anything else, or the mode does not allow an
@@ -241,7 +230,6 @@ extension GroupDatabase {
     /// The same read, when it is to be run among those that take long; there is nothing to conclude yet then.
     public func longRead(of outcome: DeferredRead.Outcome) -> DeferredRead? {
         guard case .unfinished(let read) = outcome.found else { return nil }
-        if case .query(let query) = read.work { veryLongShapes.note(query.request, wasShort: false) }
         return read
     }
 
@@ -260,7 +248,6 @@ extension GroupDatabase {
             case .unfinished: preconditionFailure("a read that goes on elsewhere has no answer yet")
             case .query(let query, let result):
                 defer { query.engine.release(query.version!) }
-                if !query.isLong { veryLongShapes.note(query.request, wasShort: true) }
                 let found = try result.get()
                 guard query.engine === engine else {
                     throw GroupFailure.unavailable("the replica took a snapshot while it was read")

@@ -105,23 +105,16 @@ struct Query: Sendable {
         for part in parts { plan.access.noteUse(of: part.collection, now: context.nowMilliseconds) }
     }
 
-    /// What comes of a query where others wait.
-    enum ShortRead {
-        case found(QueryResult)
-        case tooLong
-        case onDisk
-    }
-
-    /// What the query finds in memory, among few documents and with few steps.
-    func runInMemory() throws -> ShortRead {
+    /// What the query finds in memory, among few documents and with few steps; nil if that is not enough.
+    func runInMemory() throws -> QueryResult? {
         let meter = WorkMeter(steps: options.stepsAtOnce)
         do {
             var limited = self
             limited.documentsMax = options.documentsReadAtOnce
             let found = try meter.run { () throws in try limited.run() }
-            return meter.isSpent ? .tooLong : .found(found)
+            return meter.isSpent ? nil : found
         } catch  where meter.isSpent || ReadLimit.isReached(error) {
-            return !meter.isSpent && ReadLimit.isDiskNeeded(error) ? .onDisk : .tooLong
+            return nil
         }
     }
 }

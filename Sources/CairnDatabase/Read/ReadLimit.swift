@@ -1,19 +1,12 @@
 import CairnQuery
 import CairnStorage
 
-/// Thrown by a write that takes more steps than it may while others wait, before it has written anything: it begins anew once
-/// it is known not to take too many.
-struct TooManySteps: Error {}
-
 /// What a read may cost on a thread that others wait for: memory only, and so many documents.
 ///
 /// - Note: one read at a time; not `Sendable`.
 final class ReadLimit {
     /// Thrown by a read that comes to its limit. Nothing is wrong: it has to begin anew where it may take longer.
-    struct Reached: Error {
-        /// Whether it came to something that is not in memory, and not to its end.
-        var needsDisk = false
-    }
+    struct Reached: Error {}
 
     private(set) var mayUseDisk: Bool
     /// Documents and index entries that may still be looked at.
@@ -68,19 +61,10 @@ final class ReadLimit {
         documentsLeft = .max
     }
 
-    /// Whether a read came to its limit because something is not in memory, so that it may be short the next time.
-    static func isDiskNeeded(_ error: any Error) -> Bool {
-        switch error {
-        case let error as Reached: error.needsDisk
-        case let error as StorageError: error.code == .wouldNeedDisk
-        default: false
-        }
-    }
-
     /// Whether `error` says that a read came to its limit.
     static func isReached(_ error: any Error) -> Bool {
         switch error {
-        case is Reached, is TooManySteps: true
+        case is Reached: true
         case let error as StorageError: error.code == .wouldNeedDisk
         default: false
         }

@@ -25,7 +25,7 @@ struct ReadView {
     func applied(_ key: ArraySlice<UInt8>) throws -> ArraySlice<UInt8>? {
         guard let limit, !limit.mayUseDisk else { return try engine.get(key, at: version) }
         guard case .value(let found) = try engine.getCached(key, at: version) else {
-            throw ReadLimit.Reached(needsDisk: true)
+            throw ReadLimit.Reached()
         }
         return found
     }
@@ -38,8 +38,8 @@ struct ReadView {
 
     /// The keys from `lower` up to, and without, `upper`, in order or in reverse.
     ///
-    /// - Parameter passedMax: with more entries of the engine between two keys, the cursor throws
-    ///   ``RangeCursor/PassedTooMany``.
+    /// - Parameter passedMax: with more entries of the engine between two keys, the cursor ends early and
+    ///   ``RangeCursor/hasGivenUp``.
     func range(
         lower: ArraySlice<UInt8>, upper: ArraySlice<UInt8>, descending: Bool = false, passedMax: Int? = nil
     ) throws -> RangeCursor {
@@ -78,7 +78,7 @@ struct ReadView {
     func isPlainlyEmpty(_ collection: CollectionID) throws -> Bool {
         let (lower, upper) = (KeySpace.prefix(collection, .records), KeySpace.prefix(collection, IndexID(1)))
         let cursor = try range(lower: lower[...], upper: upper[...], passedMax: ReadLimit.passedOnLoopMax)
-        do { return try !cursor.next() } catch is RangeCursor.PassedTooMany { return false }
+        return try !cursor.next() && !cursor.hasGivenUp
     }
 }
 
@@ -87,8 +87,6 @@ struct ReadView {
 /// Where several have a key, the youngest decides; deletions are passed over. A cursor over a tip must not outlive a
 /// change of it; one over the engine alone stays valid for as long as it is held.
 final class RangeCursor {
-    struct PassedTooMany: Error {}
-
     private let iterator: EngineIterator
     private let tables: [TipTable]
     private var places: [TipTable.Cursor] = []
@@ -99,6 +97,8 @@ final class RangeCursor {
     private let limit: ReadLimit?
     /// Whether a pause of the iterator ends the walk.
     private let givesUp: Bool
+    /// True if the walk has ended so, before the end of its range.
+    private(set) var hasGivenUp = false
     private var gaps: GapWalk?
     private var isStarted = false
     /// Whether ``iterator`` stands on the current key, so that it has to move on.
@@ -173,7 +173,10 @@ final class RangeCursor {
 
     private func finishMove() throws -> Bool {
         while iterator.isPaused {
-            if givesUp { throw PassedTooMany() }
+            if givesUp {
+                hasGivenUp = true
+                return false
+            }
             try limit?.countPassed()
             try iterator.resume()
         }
@@ -223,7 +226,7 @@ final class RangeCursor {
                 let engineKey = iterator.key
                 if best.map({ isBefore(engineKey, $0) }) ?? true { return try takeFromEngine() }
             }
-            guard let best, let bestTable, let winner = entry(at: bestTable) else { return false }
+            guard !hasGivenUp, let best, let bestTable, let winner = entry(at: bestTable) else { return false }
             if iterator.isValid, ByteOrder.compare(iterator.key, best) == 0 {
                 if descending { try iterator.previous() } else { try iterator.next() }
             }

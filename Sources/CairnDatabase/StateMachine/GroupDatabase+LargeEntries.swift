@@ -62,26 +62,6 @@ extension GroupDatabase {
         }
     }
 
-    /// How many bytes an entry writes, without unpacking it.
-    package static func bytesWritten(by payload: ArraySlice<UInt8>) -> Int {
-        ProposalPayload.batchByteCount(of: payload)
-    }
-
-    /// The first collection to which a short entry writes; nil when it only keeps the group's books.
-    package func collectionWritten(by payload: ArraySlice<UInt8>) -> CollectionID? {
-        var found: CollectionID?
-        // swift-format-ignore: ReplaceForEachWithForLoop
-        (try? ProposalPayload(decoding: payload))?.batch.forEach { operation in
-            switch operation {
-            case .put(let key, _), .delete(let key):
-                let id = KeySpace.collection(startingKey: key)
-                if found == nil, catalog[id] != nil { found = id }
-            case .deleteRange: break
-            }
-        }
-        return found
-    }
-
     /// Decodes the entry that is to be applied next.
     func decode(_ bytes: ArraySlice<UInt8>) throws(DatabaseError) -> ProposalPayload {
         do { return try ProposalPayload(decoding: bytes, filler: engine.appendPieces) } catch {

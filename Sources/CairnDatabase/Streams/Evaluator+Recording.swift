@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnDefects
 import CairnQuery
 import CairnStorage
 
@@ -48,43 +47,17 @@ extension Evaluator {
         return found
     }
 
-    /// The ``ChangeRecord`` for a document of a collection that ``isRecorded(_:)``.
-    func record(
-        from old: Document?, to new: Document?, by update: Update?, in collection: CollectionState, of statement: Int?
-    ) throws -> Document {
-        let id = transaction?.id
-        @Sendable func make() -> Document {
-            let description = if let old, let new { update?.description(from: old, to: new) } else { Document?.none }
-            return ChangeRecord(from: old, to: new, description: description, in: collection.descriptor, by: id)
-                .document
-        }
-        // The record of a deletion has the document only as an image.
-        let oldBytes = new != nil || collection.descriptor.keepsImages ? old?.byteCount ?? 0 : 0
-        guard max(oldBytes, new?.byteCount ?? 0) >= options.bytesCopiedAtOnce else { return make() }
-        return try work(.record, on: new ?? old ?? Document(), replacing: old, of: statement, isLong: true, make)
-    }
-
-    /// To be called once its document has been written.
-    func add(record: Document) {
-        guard let transaction else { return queue(record.bytes) }
-        guard !options.defects.contains(.recordNoTransactions) else { return }
-        let ordinal = UInt32(truncatingIfNeeded: transaction.position)
-        let position = ChangePosition(in: transaction.id, group: catalog.group, ordinal: ordinal)
-        let key = ChangeLog.key(position)
-        put(key, record.bytes)
-        transaction.recordedByteCount += key.count + record.byteCount
-    }
-
     /// Carries out ``GroupOperation/record``.
-    func beginRecording(_ request: GroupRequest, _ context: EvaluationContext) throws -> GroupReply {
+    func beginRecording(_ request: GroupRequest, _ context: EvaluationContext) throws -> WriteStep<GroupReply> {
         try catalog.requireRecordedLevel()
         var since: [Version] = []
         for scope in RecordBody(request.body).scopes {
             // All streams hear of changes of the catalog, which are few.
-            since.append(try keepRecording(catalog.group == .meta ? .cluster : scope, context))
+            let kept = try keepRecording(catalog.group == .meta ? .cluster : scope, context)
+            if let need = kept.need(orUse: { since.append($0) }) { return .needs(need) }
         }
-        return GroupReply(
-            RecordReply(since: since, lost: catalog.lost(nowMilliseconds: context.nowMilliseconds, options)))
+        let lost = catalog.lost(nowMilliseconds: context.nowMilliseconds, options)
+        return .ready(GroupReply(RecordReply(since: since, lost: lost)))
     }
 
     /// Whether a scope is not recorded, or not for long enough any more.
@@ -92,9 +65,9 @@ extension Evaluator {
         catalog.recordings[scope]?.until ?? 0 < context.nowMilliseconds + options.changesKeptMilliseconds + 120_000
     }
 
-    private func keepRecording(_ scope: WatchScope, _ context: EvaluationContext) throws -> Version {
+    private func keepRecording(_ scope: WatchScope, _ context: EvaluationContext) throws -> WriteStep<Version> {
         let known = catalog.recordedSince(scope)
-        if let known, !needsRenewal(scope, context) { return known }
+        if let known, !needsRenewal(scope, context) { return .ready(known) }
         guard catalog.recordings[scope] != nil || catalog.recordings.count < Self.recordingsMax else {
             throw QueryError(
                 .changeStreamFatalError,
@@ -104,14 +77,14 @@ extension Evaluator {
         let until = catalog.group == .meta ? .max : context.nowMilliseconds + kept
         if let known {
             try putSystem(.recording(scope), Recording(since: known, until: until).encoded[...])
-            return known
+            return .ready(known)
         }
         // What open transactions have written has no records.
         for id in Set(transactions.all.values.flatMap(\.collections)).sorted() {
             guard let used = catalog[id], !isRecorded(used), used.descriptor.scope.withWider.contains(scope) else {
                 continue
             }
-            try endTransactions(in: id, context)
+            if let need = endTransactions(in: id, context) { return .needs(need) }
         }
         // Nor has the open batch, so the recording begins after its version.
         let version = clock.next(nowMilliseconds: context.nowMilliseconds)
@@ -119,7 +92,7 @@ extension Evaluator {
         let since = isUnused ? .zero : version
         try putSystem(.recording(scope), Recording(since: since, until: until).encoded[...])
         closeBatch(at: version)
-        return since
+        return .ready(since)
     }
 
     /// Carries out ``GroupOperation/fileEvents``.

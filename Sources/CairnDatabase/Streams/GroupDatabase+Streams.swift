@@ -18,7 +18,7 @@ extension GroupDatabase {
             let position = options.defects.contains(.resolveWithoutPromise) ? 0 : try evaluator.promise(wanted, context)
             guard position == 0 else { return Evaluation(.again, restsOn: position) }
             let pending = staged.pending.filter { $0.value.prepared ?? .max <= wanted }
-            if let id = pending.keys.min(), !options.defects.contains(.resolvePastStaged) { throw Locked(by: id) }
+            if let id = pending.keys.min(), !options.defects.contains(.resolvePastStaged) { return blocked(by: id) }
             resolved = max(resolved, wanted)
         }
         let lost = catalog.lost(nowMilliseconds: context.nowMilliseconds, options)

@@ -7,8 +7,6 @@ import CairnBSON
 /// `version u64 LE ‖ hash of a record's key u64 LE …`. The next such entry overwrites it, so it is kept just as
 /// long as the history that it belongs to.
 struct WriteOrder {
-    /// Whether the statement at hand has to keep its place among others.
-    var matters = false
     private var hashes: [UInt64] = []
     private var last: ArraySlice<UInt8> = []
     private var isByID = true

@@ -15,12 +15,12 @@ extension Evaluator {
     static let stagingPatienceMilliseconds: UInt64 = 5_000
     private static let forgottenAtOnce = 4_000
 
-    /// - Returns: nil when there are more parts to stage.
-    func commit(_ request: GroupRequest, _ context: EvaluationContext) throws -> GroupReply? {
+    /// Commits a small transaction, or stages the next part of any other.
+    func commit(_ request: GroupRequest, _ context: EvaluationContext) throws -> WriteStep<GroupReply> {
         let mark = try mark(of: request)
         guard let transaction = transactions.all[mark.id], transaction.workspace == mark.workspace,
             transaction.isOpen || transaction.unstaged != nil
-        else { return try outcome(request, context) }
+        else { return .ready(try outcome(request, context)) }
         if transaction.isOpen {
             let asked = CommitBody(request.body)
             if let refusal = try refusal(toCommit: transaction, asked, context) {
@@ -34,8 +34,8 @@ extension Evaluator {
                 try noteCommit(of: mark.id, transaction.totals, context)
                 putAll(writes)
                 transactions.close(mark.id)
-                if isBatchFull { closeBatch(nowMilliseconds: context.nowMilliseconds) }
-                return GroupReply(OutcomeReply(.committed(nil)))
+                closeBatchIfFull(context)
+                return .ready(GroupReply(OutcomeReply(.committed(nil))))
             }
             transaction.record = StagedRecord(
                 participants: asked.participants, collections: transaction.collections, totals: transaction.totals)
@@ -43,7 +43,7 @@ extension Evaluator {
             if !transaction.reads.isEmpty { transactions.guards.append(transaction) }
         }
         try stagePart(of: transaction, context)
-        return transaction.unstaged == nil ? try outcome(request, context) : nil
+        return transaction.unstaged == nil ? .ready(try outcome(request, context)) : .needs(.slice(nil))
     }
 
     private func putAll(_ writes: OpenTransaction.Writes) {
@@ -55,13 +55,13 @@ extension Evaluator {
             }
             if ChangeLog.contains(entry.key[...]) { records.append((entry.key, value)) } else { put(entry.key, value) }
         }
-        for record in records.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) { queue(record.value) }
+        for record in records.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
+            changes.append(record.value)
+        }
     }
 
     private func mark(of request: GroupRequest) throws -> TransactionMark {
         guard let mark = request.transaction else { throw QueryError(.badValue, "the request names no transaction") }
-        // It cannot begin anew elsewhere, and reads one session's record at most.
-        letGoOn()
         return mark
     }
 
@@ -112,7 +112,8 @@ extension Evaluator {
         of id: SessionStamp, _ changes: [CollectionID: CollectionTotals], _ context: EvaluationContext
     ) throws {
         let session = Self.lastCommit(of: id)
-        let isNewest = try sessionRecord(session, for: id).map { $0.transactionNumber < id.transactionNumber } ?? true
+        let last = try sessionRecord(session, for: id, in: view)
+        let isNewest = last.map { $0.transactionNumber < id.transactionNumber } ?? true
         try count(changes)
         guard isNewest else { return }
         let now = ages.stamp(context)
@@ -125,7 +126,7 @@ extension Evaluator {
         let transaction = transactions.all[id]
         guard let record = transaction?.record ?? transactions.staged.finished[id] else {
             transactions.close(id)
-            let last = try sessionRecord(Self.lastCommit(of: id), for: id)
+            let last = try sessionRecord(Self.lastCommit(of: id), for: id, in: view)
             let isCommitted = last?.transactionNumber == id.transactionNumber
             return GroupReply(OutcomeReply(isCommitted ? .committed(nil) : .aborted))
         }
@@ -142,18 +143,16 @@ extension Evaluator {
     }
 
     /// Has one part of a staged transaction applied, or thrown away.
-    ///
-    /// - Returns: nil when there are more.
-    func finish(_ request: GroupRequest, _ context: EvaluationContext) throws -> GroupReply? {
+    func finish(_ request: GroupRequest, _ context: EvaluationContext) throws -> WriteStep<GroupReply> {
         let id = try mark(of: request).id
         guard let transaction = transactions.all[id], var record = transaction.record else {
             transactions.close(id)
-            return GroupReply()
+            return .ready(GroupReply())
         }
         guard let version = FinishBody(request.body).version, record.outcome ?? version == version,
             version == .zero || version >= record.prepared ?? .max
         else { throw QueryError(.internalError, "transaction \(id.text) cannot have that outcome") }
-        guard record.isPending else { return GroupReply() }
+        guard record.isPending else { return .ready(GroupReply()) }
         if record.parts == 1, version != .zero { try noteCommit(of: id, record.totals, context) }
         clock.advance(to: version)
         (record.outcome, record.parts) = (version, record.parts - 1)
@@ -161,14 +160,13 @@ extension Evaluator {
         try putSystem(.staged(id), record.isPending || version != .zero ? record.encoded[...] : nil)
         try putSystem(.stagedPart(id, record.parts), nil)
         (transaction.record, transaction.unstaged) = (record, nil)
-        return record.isPending ? nil : GroupReply()
+        return record.isPending ? .needs(.slice(nil)) : .ready(GroupReply())
     }
 
     /// Deletes the records that no participant can ask for, because none has anything staged that is so old.
     ///
     /// The reply says whether there may be more.
     func forgetFinished(_ request: GroupRequest) throws -> GroupReply {
-        letGoOn()
         let horizons = ForgetBody(request.body).horizons
         let done = transactions.staged.finished.lazy.filter { _, record in
             record.participants.allSatisfy { horizons[$0] ?? .zero >= record.outcome ?? .max }

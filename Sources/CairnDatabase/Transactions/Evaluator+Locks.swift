@@ -9,33 +9,35 @@ extension Evaluator {
 
     /// To be called before a record, or a value of a unique index, is written. A transaction keeps it until its end.
     ///
-    /// - Throws: ``Locked``; in a transaction also ``WriteConflict``, and code 257.
+    /// - Returns: what the write has to wait for, or its transaction's conflict.
+    /// - Throws: code 257 when the transaction is too large.
     @inline(__always)
-    func lock(_ key: [UInt8], in collection: CollectionState) throws {
-        if hasTransactions { try contend(for: key, in: collection.id) }
+    func lock(_ key: [UInt8], in collection: CollectionID, for transaction: OpenTransaction?) throws -> WriteNeed? {
+        hasTransactions ? try contend(for: key, in: collection, transaction) : nil
     }
 
-    private func contend(for key: [UInt8], in collection: CollectionID) throws {
+    private func contend(for key: [UInt8], in collection: CollectionID, _ transaction: OpenTransaction?) throws
+        -> WriteNeed?
+    {
         let holder = transactions.locks[key] ?? guardian(of: key, in: collection)
         guard let transaction else {
-            if let holder, !options.defects.contains(.overlookLocks) { throw Locked(by: holder.id) }
-            return
+            return options.defects.contains(.overlookLocks) ? nil : holder.map { .blocked(by: $0.id) }
         }
         guard transaction.fits(in: options.transactionBytesMax),
             transaction.lockCount <= options.transactionLocksMax
         else { throw GroupFailure.error(tooLarge) }
-        guard holder !== transaction else { return }
+        guard holder !== transaction else { return nil }
         // One that is staged may yet be aborted, or commit below the snapshot: it may be the session's own last one.
-        if let holder { throw holder.isOpen ? WriteConflict(holder: holder.id) : Locked(by: holder.id) }
+        if let holder { return holder.isOpen ? .conflict(holder: holder.id) : .blocked(by: holder.id) }
         if try hasChanged(key, since: transaction.snapshot), !options.defects.contains(.overlookConflicts) {
-            throw WriteConflict(holder: nil)
+            return .conflict(holder: nil)
         }
         transactions.locks.take(key, for: transaction)
+        return nil
     }
 
-    /// Gives the transaction at hand the values of a check that has left no doubt.
-    func lock(checked check: UniqueCheck) throws {
-        guard let transaction else { return }
+    /// Gives a transaction the values of a check that has left no doubt.
+    func lock(checked check: UniqueCheck, for transaction: OpenTransaction) throws {
         for (bulk, new) in zip(check.bulks, check.unlockedCounts) {
             // Each bulk makes all later looks for a lock slower.
             if bulk.entries.count > 2 * options.entriesOfDocumentAtOnce {
@@ -112,13 +114,13 @@ extension Evaluator {
 
     /// Before a collection's descriptor changes: aborts its open transactions, which went by the old one.
     ///
-    /// - Throws: ``Locked`` while one is staged. No more are then, or this might never end.
-    func endTransactions(in collection: CollectionID, _ context: EvaluationContext) throws {
+    /// - Returns: the wait for one that is staged. No more are staged then, or this might never end.
+    func endTransactions(in collection: CollectionID, _ context: EvaluationContext) -> WriteNeed? {
         let using = transactions.using(collection)
         for transaction in using where transaction.isOpen { transactions.close(transaction.id) }
         let staged = using.first { !$0.isOpen }
         transactions.fences[collection] = staged.map { _ in context.monotonicMilliseconds + 1_000 }
-        if let staged { throw Locked(by: staged.id) }
+        return staged.map { .blocked(by: $0.id) }
     }
 
     /// Frees what a staged transaction has held, once the entry that has finished it is applied.

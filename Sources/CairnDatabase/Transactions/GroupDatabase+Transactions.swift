@@ -51,76 +51,71 @@ extension GroupDatabase {
 
     /// A client may have been told of a commit while it is only staged here, so whoever comes later has to see it.
     ///
-    /// - Throws: ``Locked`` until those are finished that were staged when the request came.
-    func awaitAcknowledged(_ request: GroupRequest, _ course: inout Course) throws {
+    /// - Returns: the wait, until those are finished that were staged when the request came.
+    func waitForAcknowledged(_ request: GroupRequest, _ course: inout Course) -> Evaluation? {
         guard request.operation.isStatement || request.operation == .promiseReadVersion || !request.operation.isWrite
-        else { return }
+        else { return nil }
         let arrival = course.arrival ?? engine.lastVersion
         course.arrival = arrival
-        if let id = blocker(of: request, through: arrival) { throw Locked(by: id) }
+        return blocker(of: request, through: arrival).map(blocked(by:))
     }
 
     // MARK: - Statements
 
-    /// The snapshot of a read, and what its transaction has written here.
+    /// Settles the snapshot of a read (`course.version`), and gives it what its transaction has written here.
+    ///
+    /// - Returns: what it has to wait for first.
     func beginRead(
         _ request: GroupRequest, in mark: TransactionMark, of collection: CollectionState,
-        _ context: EvaluationContext, _ course: inout Course
-    ) throws -> (Version, Overlay?) {
+        _ context: EvaluationContext, _ course: inout Course, overlay: inout Overlay?
+    ) throws -> Evaluation? {
         guard let evaluator else { throw GroupFailure.unavailable("this replica does not take part in a term yet") }
         guard mark.workspace != 0 || mark.isSerializable else {
-            return (try snapshot(of: request, mark, evaluator, context, &course), nil)
+            return try settleSnapshot(of: request, mark, evaluator, context, &course)
         }
-        let transaction = try enter(mark, request, collection, evaluator, context, &course)
-        return (transaction.snapshot, transaction.totals[collection.id] == nil ? nil : transaction.lend())
+        switch try enter(mark, request, collection, evaluator, context, &course) {
+        case .waits(let wait): return wait
+        case .open(let transaction):
+            if transaction.totals[collection.id] != nil { overlay = transaction.lend() }
+            return nil
+        }
     }
 
-    /// Has `evaluate` carry a write out within its transaction.
-    func write(
-        _ request: GroupRequest, in mark: TransactionMark, by evaluator: Evaluator, _ context: EvaluationContext,
-        _ course: inout Course, evaluate: () throws -> Evaluation
+    /// Ends the transaction of a write that has met a conflict, or has its first statement begin anew.
+    ///
+    /// - Parameter holder: the open transaction that has the lock; nil if the key was written since the snapshot.
+    /// - Throws: ``QueryError`` 112.
+    func resolveConflict(
+        of transaction: OpenTransaction, _ request: GroupRequest, with holder: SessionStamp?, _ evaluator: Evaluator,
+        _ context: EvaluationContext, _ course: inout Course
     ) throws -> Evaluation {
-        let (collection, transaction): (CollectionState, OpenTransaction)
-        do {
-            _ = try evaluator.collection(request)
-            // The tip's may have an index for ready that is not so at the snapshot.
-            collection = try collectionForReading(request)
-            guard collection.cappedLimits == nil else {
-                throw QueryError(
-                    .operationNotSupportedInTransaction,
-                    "Collection '\(collection.descriptor.namespace)' is capped, and transactions cannot write to it")
-            }
-            transaction = try enter(mark, request, collection, evaluator, context, &course)
-        } catch let postponed as Postponed {
-            return Evaluation(.again, restsOn: postponed.until)
-        }
-        guard evaluator.transactions.byteCount <= options.transactionsBytesMax else {
+        let now = context.monotonicMilliseconds
+        let end = course.patienceEnd ?? now + Self.firstStatementPatienceMilliseconds
+        guard request.transaction?.snapshot == nil, now < end else {
+            evaluator.transactions.close(transaction.id)
+            let namespace = descriptor(of: request.collection)?.namespace ?? ""
             throw QueryError(
-                .transactionTooLarge, "the open transactions of group \(group.rawValue) hold too much: try again later")
+                .writeConflict,
+                "Write conflict in \(namespace): another has written the document, or a unique value of it, since "
+                    + "this transaction began. Run the transaction again")
         }
-        do { return try evaluator.within(transaction, collection, evaluate) } catch let conflict as WriteConflict {
-            let now = context.monotonicMilliseconds
-            let end = course.patienceEnd ?? now + Self.firstStatementPatienceMilliseconds
-            guard mark.snapshot == nil, now < end else {
-                evaluator.transactions.close(mark.id)
-                throw QueryError(
-                    .writeConflict,
-                    "Write conflict in \(collection.descriptor.namespace): another has written the document, or a "
-                        + "unique value of it, since this transaction began. Run the transaction again")
-            }
-            evaluator.transactions.remove(transaction)
-            course = Course()
-            (course.patienceEnd, course.startsOver) = (end, true)
-            if let holder = conflict.holder { throw Locked(by: holder) }
-            return Evaluation(.again, restsOn: evaluator.lastPosition)
-        }
+        evaluator.transactions.remove(transaction)
+        course = Course()
+        (course.patienceEnd, course.startsOver) = (end, true)
+        return holder.map(blocked(by:)) ?? awaitingProposals
+    }
+
+    enum TransactionEntry {
+        case open(OpenTransaction)
+        /// The statement's snapshot is not final yet.
+        case waits(Evaluation)
     }
 
     /// Finds what the group holds of a statement's transaction, or opens that.
-    private func enter(
+    func enter(
         _ mark: TransactionMark, _ request: GroupRequest, _ collection: CollectionState, _ evaluator: Evaluator,
         _ context: EvaluationContext, _ course: inout Course
-    ) throws -> OpenTransaction {
+    ) throws -> TransactionEntry {
         try evaluator.catalog.requireRecordedLevel()
         let table = evaluator.transactions
         var held = table.all[mark.id]
@@ -128,7 +123,8 @@ extension GroupDatabase {
         guard expected == 0 || held?.workspace == expected else { throw lost(mark.id) }
         // The first request has come twice.
         if let held { course.version = held.snapshot }
-        let snapshot = try snapshot(of: request, mark, evaluator, context, &course)
+        if let wait = try settleSnapshot(of: request, mark, evaluator, context, &course) { return .waits(wait) }
+        guard let snapshot = course.version else { preconditionFailure("a settled snapshot has a version") }
         if held == nil {
             guard table.all.count < options.transactionsMax else {
                 throw QueryError(.transactionTooLarge, "group \(group.rawValue) has too many open transactions")
@@ -140,7 +136,7 @@ extension GroupDatabase {
         held.collections.insert(collection.id)
         held.isSnapshotWhole = !staged.pending.contains { $0.value.mayChange(collection.id, at: snapshot) }
         if mark.isSerializable { held.reads.add(request.namedRecords(in: collection), of: collection.id) }
-        return held
+        return .open(held)
     }
 
     private func lost(_ id: SessionStamp) -> QueryError {
@@ -150,12 +146,14 @@ extension GroupDatabase {
                 + "its collections was changed, or it was open or cut off for too long")
     }
 
-    /// - Throws: as ``requireFinal(_:for:_:)``.
-    private func snapshot(
+    /// Chooses a statement's snapshot, which `course.version` is then.
+    ///
+    /// - Returns: what it has to wait for until that is final.
+    private func settleSnapshot(
         of request: GroupRequest, _ mark: TransactionMark, _ evaluator: Evaluator, _ context: EvaluationContext,
         _ course: inout Course
-    ) throws -> Version {
-        if mark.snapshot == nil, course.version == nil { try awaitAcknowledged(request, &course) }
+    ) throws -> Evaluation? {
+        if mark.snapshot == nil, course.version == nil, let wait = waitForAcknowledged(request, &course) { return wait }
         let version = mark.snapshot ?? course.version ?? max(request.time, evaluator.snapshotAtOnce(context))
         course.version = version
         // A quiet group still has older versions. That a read works should not depend on that.
@@ -166,8 +164,7 @@ extension GroupDatabase {
                 .snapshotTooOld,
                 "the snapshot is older than storage.history-seconds, \(options.historyMilliseconds / 1_000)")
         }
-        try requireFinal(version, for: request, context)
-        return version
+        return try waitUntilFinal(version, for: request, context)
     }
 
     // MARK: - Upkeep

@@ -16,7 +16,7 @@ final class TransactionTable {
     /// collections of one whose locks were lost with a former leader.
     var guards: [OpenTransaction] = []
     /// Of the writes of all.
-    var byteCount = 0
+    private(set) var byteCount = 0
     /// Collections whose descriptor waits to be changed: until when nothing more is staged in them.
     var fences: [CollectionID: UInt64] = [:]
     /// Those that have ended since somebody last asked.
@@ -65,6 +65,20 @@ final class TransactionTable {
         return transaction
     }
 
+    /// Runs a statement, and counts what it adds to its transaction, if it has one.
+    @inline(__always)
+    func writing<Output>(in transaction: OpenTransaction?, _ statement: () throws -> Output) rethrows -> Output {
+        transaction?.beginWriting()
+        let bytesBefore = transaction?.byteCount ?? 0
+        defer {
+            if let transaction {
+                byteCount += transaction.byteCount - bytesBefore
+                transaction.endWriting()
+            }
+        }
+        return try statement()
+    }
+
     /// A session that has gone on to a later number, at whichever router, must not wait for its own locks.
     func abortOlder(than id: SessionStamp) {
         guard !opened.isEmpty, let number = opened[id.session], number < id.transactionNumber else { return }
@@ -99,16 +113,4 @@ final class TransactionTable {
         locks.checkInvariants(of: all)
         precondition(byteCount == all.values.reduce(0) { $0 + $1.byteCount }, "\(byteCount) bytes are miscounted")
     }
-}
-
-/// Thrown by what has to wait until a transaction has ended. The statement at hand has written nothing.
-struct Locked: Error {
-    let holder: SessionStamp
-
-    init(by holder: SessionStamp) { self.holder = holder }
-}
-
-/// Thrown by a transaction's write to what another has locked, or to what was changed after its snapshot.
-struct WriteConflict: Error {
-    let holder: SessionStamp?
 }

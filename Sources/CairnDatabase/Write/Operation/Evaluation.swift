@@ -25,8 +25,8 @@ public struct Evaluation: Sendable {
         /// Evaluate the same request again once ``Evaluation/restsOn`` is applied: it needs applied state that is on its
         /// way (a descriptor or a promise that an earlier request proposed).
         case again
-        /// The write has done its share, and others are to have their turn: evaluate it again, with this, when they
-        /// have had it and ``Evaluation/restsOn`` is applied.
+        /// The write has used up its time slice: evaluate it again, with this, when other requests have had theirs
+        /// and ``Evaluation/restsOn`` is applied.
         indirect case unfinished(PreparedWrite)
         /// Run this where waiting holds nobody up, and give what comes of it to ``GroupDatabase/conclude(_:_:)``; or else
         /// ``GroupDatabase/abandon(_:)`` it. Nothing was written. Only in mode `cacheOnly`.

@@ -2,8 +2,8 @@ import CairnBSON
 import CairnQuery
 import CairnStorage
 
-/// Does for a write what others should not wait for: reads what it is going to look at, so that the evaluation finds it in memory, tries
-/// it, or looks for the documents that one of its statements is about.
+/// The prepare step of a write, on a worker: reads what the write is going to look at, so that the evaluation finds it
+/// in memory, tries it, looks for the documents of a statement, or computes something from one.
 ///
 /// It looks at applied state only and changes nothing: what it misses, because it is in the tip or because it failed, costs
 /// the evaluation a read where it stands, and nothing else.
@@ -12,7 +12,8 @@ struct WritePreparation: Sendable {
         case reading
         /// The write took more steps than it may while others wait.
         case trial
-        case statement(Unprepared)
+        case search(statement: Int, after: [UInt8]?)
+        case work(DocumentWork)
 
         /// Whether it may take more than some milliseconds.
         var isLong: Bool {
@@ -55,17 +56,16 @@ struct WritePreparation: Sendable {
         if request.operation != .installDescriptor { collection?.prepareFilters() }
         var prepared = known
         prepared.hasReaders = true
-        if case .statement(let need) = purpose, let work = need.work {
-            prepared.keepWork(of: need)
-            prepared.done[need.statement, default: [:]][work.kind] = try work.run(options, interruption, isOverdue)
-        } else if case .statement(let need) = purpose {
-            try meter.run { () throws in try prepare(need, &prepared) }
-        } else {
+        switch purpose {
+        case .work(let work):
+            try work.run(
+                into: &prepared.done[work.statement, default: StatementWork()], options, interruption, isOverdue)
+        case .search(let statement, let after):
+            try meter.run { () throws in try search(for: statement, behind: after, &prepared) }
+        case .reading, .trial:
             prepared.rounds = known.rounds > 0 && known.preparedFrom == first ? known.rounds + 1 : 1
             prepared.preparedFrom = first
-            do { try meter.run { () throws in try read(&prepared, isOverdue) } } catch let dear as TooDear {
-                throw dear.error
-            }
+            try meter.run { () throws in try read(&prepared, isOverdue) }
         }
         try meter.checkEnd()
         // The evaluation would take it all the same, without asking.
@@ -87,33 +87,31 @@ struct WritePreparation: Sendable {
     private var updateName: String { request.operation == .update ? "u" : "update" }
 
     /// Reads a statement and, if it is about many documents, looks for the next of them.
-    private func prepare(_ need: Unprepared, _ prepared: inout PreparedWrite) throws {
-        guard let collection, need.statement < statements.count else { return }
-        let document = statements[need.statement]
+    private func search(for index: Int, behind after: [UInt8]?, _ prepared: inout PreparedWrite) throws {
+        guard let collection, index < statements.count else { return }
+        let document = statements[index]
         let many: StatementAboutMany?
         do {
             if request.operation != .delete {
                 let statement =
-                    try prepared.updates[need.statement]
+                    try prepared.updates[index]
                     ?? UpdateStatement(document, updateName: updateName, in: collection, context: context)
-                prepared.updates[need.statement] = statement
-                many = statement.isMulti ? StatementAboutMany(need.statement, statement, in: collection) : nil
+                prepared.updates[index] = statement
+                many = statement.isMulti ? StatementAboutMany(index, statement, in: collection) : nil
             } else {
                 let statement =
-                    try prepared.deletions[need.statement]
+                    try prepared.deletions[index]
                     ?? DeleteStatement(document, in: collection, context: context)
-                prepared.deletions[need.statement] = statement
-                many = statement.isMulti ? StatementAboutMany(need.statement, statement, in: collection) : nil
+                prepared.deletions[index] = statement
+                many = statement.isMulti ? StatementAboutMany(index, statement, in: collection) : nil
             }
             guard let many, request.session != nil else { return }
             let limit = ReadLimit(mayUseDisk: true, isMetered: true)
-            let matches = try Matches(
-                of: many, behind: need.after, in: view(limit),
-                bytesMax: Evaluator.matchBytesMax)
-            prepared.matches = (need.statement, matches)
+            let matches = try Matches(of: many, behind: after, in: view(limit), bytesMax: Matches.bytesMax)
+            prepared.matches = (index, matches)
         } catch let error as QueryError where WorkMeter.current?.isSpent != true {
             // The statement's own, of which its evaluation tells.
-            prepared.errors[need.statement] = error
+            prepared.errors[index] = error
         }
     }
 
@@ -144,27 +142,28 @@ struct WritePreparation: Sendable {
         for (index, statement) in zip(first..., all) where !isAboutMany(statement) {
             // The rest can wait until these are done.
             if begin - (WorkMeter.current?.stepsLeft ?? 0) > options.stepsOfShortReads { break }
+            var refusal: QueryError?
             do {
                 if request.operation == .insert {
                     try readForInsertion(of: statement, into: collection)
                     guard isTrial, let validation else { continue }
-                    let work = DocumentWork(kind: .validation, input: statement) {
+                    let work = DocumentWork(\.validation, of: index, on: statement) {
                         try validation.check(statement, replacing: nil)
                     }
-                    try attempt(work, of: index, &prepared, isOverdue)
+                    refusal = try attempt(work, &prepared, isOverdue)
                 } else if let change = try add(statement, at: index, to: &search, in: collection) {
                     statements[index] = change
                 }
             } catch  where WorkMeter.current?.isSpent == true {
                 throw error
-            } catch let dear as TooDear {
-                // Those before it are carried out first.
-                guard index > first else { throw dear }
-                break
             } catch {
                 // It is found again in the evaluation, and is that statement's alone.
                 continue
             }
+            guard let refusal else { continue }
+            // Those before it are carried out first.
+            guard index > first else { throw refusal }
+            break
         }
         do { try search.searchTogether() } catch  where WorkMeter.current?.isSpent != true {}
         prepared.found = search.found
@@ -190,18 +189,16 @@ struct WritePreparation: Sendable {
                 tried.insert(record).inserted, let bytes = try view(ReadLimit(mayUseDisk: true)).get(record[...])
             else { continue }
             let old = Document(trusted: bytes)
-            let work = DocumentWork(kind: .change, input: old) {
+            let work = DocumentWork(\.change, of: index, on: old) {
                 try statement.outcome(for: old, validation: validation)
             }
-            do {
-                try attempt(work, of: index, &prepared, isOverdue)
-            } catch let dear as TooDear {
-                guard index > first else { throw dear }
+            if let refusal = try attempt(work, &prepared, isOverdue) {
+                guard index > first else { throw refusal }
                 prepared.found = prepared.found.filter { $0.key < index }
                 return
             }
-            guard let done = prepared.done[index]?[.change] else { continue }
-            bytesKept += old.byteCount + (((try? done.result.get()) as? Update.Outcome)?.document.byteCount ?? 0)
+            guard let done = prepared.done[index]?.change else { continue }
+            bytesKept += old.byteCount + ((try? done.result.get())?.document.byteCount ?? 0)
         }
     }
 
@@ -236,21 +233,19 @@ struct WritePreparation: Sendable {
         return try UpdateStatement(statement, updateName: updateName, in: collection, context: context)
     }
 
-    /// Thrown for a statement that would take longer than all other writes of the group can wait.
-    private struct TooDear: Error { let error: QueryError }
-
     /// Tries what an evaluation is to do, and keeps the result unless it is quicker to do it again.
     ///
-    /// - Throws: ``TooDear``.
+    /// - Returns: why the statement is refused, if it would take longer than the group's other writes can wait.
     private func attempt(
-        _ work: DocumentWork, of statement: Int, _ prepared: inout PreparedWrite, _ isOverdue: (@Sendable () -> Bool)?
-    ) throws {
-        let done: DocumentWork.Done
-        do { done = try work.run(options, interruption, isOverdue) } catch let error as QueryError {
-            throw TooDear(error: error)
+        _ work: DocumentWork, _ prepared: inout PreparedWrite, _ isOverdue: (@Sendable () -> Bool)?
+    ) throws -> QueryError? {
+        var done = StatementWork()
+        let cost: DocumentWork.Cost
+        do { cost = try work.run(into: &done, options, interruption, isOverdue) } catch let error as QueryError {
+            return error
         }
-        if done.isTooCostly, case .failure(let error) = done.result { throw TooDear(error: error) }
-        if done.steps > options.stepsAtOnce / 10 { prepared.done[statement] = [work.kind: done] }
+        if cost.refusal == nil, cost.steps > options.stepsAtOnce / 10 { prepared.done[work.statement] = done }
+        return cost.refusal
     }
 
     /// Whether the documents of the statement are looked for when its turn comes.
@@ -264,7 +259,7 @@ struct WritePreparation: Sendable {
     }
 
     private func readForInsertion(of document: Document, into collection: CollectionState) throws {
-        guard let first = document.first, first.isNamed("_id"), Evaluator.canBeID(first.value) else { return }
+        guard let first = document.first, first.isNamed("_id"), Insertion.canBeID(first.value) else { return }
         let record = collection.recordKey(id: first.value)
         _ = try engine.get(record)
         let view = ReadView(engine: engine, version: nil)

@@ -1,41 +1,11 @@
 import CairnBSON
 import CairnQuery
 
-/// A statement that is about all documents that match.
-struct StatementAboutMany: Sendable {
-    /// Its place in the request.
-    let index: Int
-    let filter: Filter
-    let hint: Value?
-    let collation: Collation?
-    let collection: CollectionState
-
-    init(_ index: Int, _ statement: UpdateStatement, in collection: CollectionState) {
-        self.index = index
-        self.collection = collection
-        (filter, hint, collation) = (statement.filter, statement.find.hint, statement.collation)
-    }
-
-    init(_ index: Int, _ statement: DeleteStatement, in collection: CollectionState) {
-        self.index = index
-        self.collection = collection
-        (filter, hint, collation) = (statement.filter, statement.find.hint, statement.collation)
-    }
-}
-
-extension GroupRequest {
-    /// Whether one of the request's statements is about all documents that match.
-    package func isAboutMany(_ statement: Document) -> Bool {
-        switch operation {
-        case .update: statement["multi"]?.isTruthy ?? false
-        case .delete: statement["limit"]?.int64Exactly != 1
-        default: false
-        }
-    }
-}
-
 /// The documents that a statement is about, or the next of them: the keys of their records, in order.
 struct Matches: Sendable {
+    /// Bytes of keys that are held at a time.
+    static let bytesMax = 8 << 20
+
     private var records: [[UInt8]] = []
     /// Whether no more lie behind the last.
     private(set) var isComplete = true
@@ -61,13 +31,7 @@ struct Matches: Sendable {
     /// Those that lie behind a record; all for nil.
     func records(behind after: [UInt8]?) -> ArraySlice<[UInt8]> {
         guard let after else { return records[...] }
-        var low = 0
-        var high = records.count
-        while low < high {
-            let middle = (low + high) / 2
-            if ByteOrder.compare(records[middle], after[...]) <= 0 { low = middle + 1 } else { high = middle }
-        }
-        return records[low...]
+        return records[records.partitionPoint { ByteOrder.compare($0, after[...]) > 0 }...]
     }
 
     /// What a key takes besides its bytes.

@@ -32,34 +32,38 @@ struct SessionExpiry: Sendable {
             }
         }
     }
-}
 
-extension Evaluator {
     /// Shrinks records that are old, and removes those that are older still.
     ///
     /// It looks at some of them and answers where to go on (`next`), if there are more.
-    func expireSessions(_ request: GroupRequest, _ context: EvaluationContext) throws -> GroupReply {
+    static func execute(_ request: GroupRequest, _ write: inout WriteOperation) throws -> GroupReply {
+        let (term, view) = (write.term, write.view)
         // Both were counted back from a wall clock that may have been set since the term began.
-        let excess = Int64(clamping: ages.excess(context))
+        let excess = Int64(clamping: term.ages.excess(write.context))
         let asked = ExpireSessionsBody(request.body)
         let (shrinksBefore, removesBefore) = (asked.resultsBefore - excess, asked.sessionsBefore - excess)
-        let step = try prepared?.oldSessions ?? SessionExpiry(asked, in: view)
-        // A session may have written since. All are read before the first write, while the request can be put aside.
+        let step = try write.prepared?.oldSessions ?? SessionExpiry(asked, in: view)
+        // A session may have written since. All are read before the first write, while the request can be offloaded.
         let heads = try step.due.map { try view.get($0.key.bytes[...]).map { try SessionRecord(headOf: $0) } }
         var (shrunk, removed) = (0, 0)
         for case (let session, let head?) in zip(step.due, heads) {
             if head.milliseconds < removesBefore {
-                delete(session.key.bytes)
+                write.delete(session.key.bytes)
                 removed += 1
             } else if head.milliseconds < shrinksBefore, !head.isExpired {
-                put(session.key.bytes, head.expired().encoded()[...])
+                write.put(session.key.bytes, head.expired().encoded()[...])
                 shrunk += 1
             } else {
                 continue
             }
-            sessions.remove(session)
+            term.sessions.remove(session)
         }
-        if asked.resume == nil { try forgetAdoptedSessions(context) }
+        for copy in asked.resume == nil ? term.adoptedSessions.expired(in: term.catalog, write.context) : [] {
+            let prefix = AdoptedSessions.prefix(copy)
+            guard try !write.view.isEmpty(prefix: prefix) else { continue }
+            write.beginApplying()
+            term.deleteRange(from: prefix, to: ByteOrder.successor(ofPrefix: prefix)!)
+        }
         return GroupReply(ExpireSessionsReply(expired: shrunk, forgotten: removed, resume: step.next))
     }
 }

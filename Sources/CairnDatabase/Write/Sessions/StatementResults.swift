@@ -18,14 +18,14 @@ struct StatementResult: Hashable {
 
     /// Keeps a copy, for the document may be a slice of a block. A large one is most of its block.
     mutating func keep(image: Document) {
-        self.image = image.byteCount < WriteShare.largeDocumentBytes ? image.compacted() : image
+        self.image = image.byteCount < GroupRequest.largeDocumentBytes ? image.compacted() : image
     }
 }
 
 /// The entries of a ``SessionRecord`` by their statements, in the form in which they are stored.
 ///
-/// Each share of a large write copies its session's record and writes it anew. To encode a thousand results each time
-/// would take as long as the share itself.
+/// Each slice of a large write copies its session's record and writes it anew. To encode a thousand results each time
+/// would take as long as the slice itself.
 struct StatementResults: Hashable {
     private struct Place: Hashable {
         let statement: Int32

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnQuery
 import CairnStorage
 
 /// The documents whose entries one request puts into an index that is being filled.
@@ -46,5 +47,136 @@ struct IndexBuildStep {
             bytes += value.count
         }
         return step
+    }
+
+    /// Reads some documents and writes the entries that they lack in an index which writes maintain already.
+    ///
+    /// Steps may be repeated and may be split between leaders: an entry that is written again stays the same. The
+    /// place to go on comes back with the answer, which is given only when what it rests on has committed.
+    static func execute(
+        _ request: GroupRequest, on collection: CollectionState, _ write: inout WriteOperation
+    ) throws -> WriteStep<GroupReply> {
+        guard let index = BuildIndexBody(request.body).index.flatMap(collection.index)
+        else { throw QueryError(.indexNotFound, "no such index in \(collection.descriptor.namespace)") }
+        if index.isReady { return .ready(GroupReply(StepReply(scanned: 0))) }
+        guard index.isMaintained else {
+            throw QueryError(.indexBuildAborted, "index \(index.descriptor.name) is of rules that this node lacks")
+        }
+        var step =
+            try write.prepared?.indexStep?.renewed(in: write.view)
+            ?? IndexBuildStep(request, of: collection, in: write.view)
+        var (added, flags) = (IndexChanges(), index.flags)
+        if let need = try step.validate(index, of: collection, into: &added, &flags, &write) { return .needs(need) }
+
+        try write.put(added, in: collection)
+        if step.next == nil { flags.insert(.ready) }
+        if flags != index.flags {
+            write.beginApplying()
+            try write.term.putSystem(.indexFlags(collection.id, index.id), [flags.rawValue])
+        }
+        write.term.closeBatchIfFull(write.context)
+        let slots = step.next.map { write.view.slots(of: collection, before: $0[...], .cacheOnly) }
+        let resume = step.next?.dropFirst(KeySpace.prefixBytes)
+        return .ready(GroupReply(StepReply(scanned: step.records.count, resume: resume, slots: slots)))
+    }
+
+    /// Finds the entries to write, and what collides, before anything is written. The step ends early, before the
+    /// first document that is too much for it or locked.
+    private mutating func validate(
+        _ index: IndexState, of collection: CollectionState, into added: inout IndexChanges, _ flags: inout IndexFlags,
+        _ write: inout WriteOperation
+    ) throws -> WriteNeed? {
+        // Documents that earlier rules told apart stay; only new ones are refused.
+        let isChecked = index.descriptor.isUnique && !index.descriptor.isInternal
+        // Documents of the step itself may collide too, so the fields that it adds are remembered.
+        var fields: [ArraySlice<UInt8>: Int] = [:]
+        let few = write.term.options.entriesOfDocumentAtOnce
+        for (position, (key, document)) in records.enumerated() {
+            let isLong = EntryEstimate.isMore(than: few, of: document, in: [index])
+            // A document with many entries is a step of its own.
+            if added.written.count >= entriesMax || added.byteCount >= Self.bytesMax || isLong && position > 0
+                || !added.bulks.isEmpty
+            {
+                end(before: position)
+                break
+            }
+            // Only the entries of such a document are offloaded.
+            let change = DocumentChange(
+                collection: collection, key: key, old: nil, new: document, statement: isLong ? 0 : nil)
+            var (own, isMultikey) = (IndexChanges(), false)
+            let made = try Self.addEntries(of: change, in: index, to: &own, &write)
+            if let need = made.need(orUse: { isMultikey = $0 }) { return need }
+            if let need = try Self.lock(change, isChecked ? own.written : [], in: index, write) {
+                guard position > 0 else { return need }
+                end(before: position)
+                break
+            }
+            if isMultikey { flags.insert(.multikey) }
+            let values = UniqueValues(of: change)
+            if isChecked,
+                let need = try values.validate(own.bulks.map { UniqueBulk($0, in: index, record: key) }, &write)
+            {
+                return need
+            }
+            // Some of those may be there. To write them again is quicker than to look.
+            added.bulks += own.bulks
+            added.byteCount += own.byteCount
+            for entry in own.written {
+                if isChecked {
+                    let first = fields.updateValue(position, forKey: index.uniquePart(of: entry.key, record: key))
+                    if let first, first != position {
+                        throw index.duplicate(entry.key, of: document, namespace: collection.descriptor.namespace)
+                    }
+                    if first == nil, let need = try values.validate(entry.key, in: index, isOneOfMany: false, &write) {
+                        return need
+                    }
+                }
+                // Entries lie all over the index. To write one again costs less than to ask the disk for it.
+                if try !write.view.hasInMemory(entry.key[...]) { added.written.append(entry) }
+            }
+        }
+        return nil
+    }
+
+    private mutating func end(before position: Int) {
+        next = records[position].key
+        records.removeSubrange(position...)
+    }
+
+    /// - Returns: whether they make the index multikey.
+    private static func addEntries(
+        of change: DocumentChange, in index: IndexState, to entries: inout IndexChanges, _ write: inout WriteOperation
+    ) throws -> WriteStep<Bool> {
+        try IndexChanges.prepareMany(of: change, in: [index], touched: nil, &write).then { known in
+            let isMultikey =
+                try known?[index.id].map { entries.add($0) }
+                ?? entries.add(index, record: change.key, old: nil, new: change.new, write.term.options)
+            let need = change.statement == nil ? nil : try change.validateSize(entries, (nil, nil, nil), &write)
+            return need.map(WriteStep.needs) ?? .ready(isMultikey)
+        }
+    }
+
+    /// An entry that is written now would outlast what a staged transaction does to it at an older version.
+    private static func lock(
+        _ change: DocumentChange, _ unique: [IndexEntry], in index: IndexState, _ write: WriteOperation
+    ) throws -> WriteNeed? {
+        guard write.term.hasTransactions || !write.term.journals.isEmpty else { return nil }
+        if let need = try write.term.lock(change.key, in: change.collection.id, for: nil) { return need }
+        for entry in unique {
+            let value = index.uniquePart(of: entry.key, record: change.key)
+            if let need = try UniqueValues(of: change).claim(value, write) { return need }
+        }
+        return nil
+    }
+}
+
+extension GroupDatabase {
+    /// The indexes of the applied state that are not filled yet, with the collection's epoch.
+    public var unfinishedIndexes: [(collection: CollectionID, epoch: UInt64, index: IndexID)] {
+        catalog.collections.values.flatMap { collection in
+            collection.indexes.compactMap { index in
+                index.isReady || collection.owned.isEmpty ? nil : (collection.id, collection.epoch, index.id)
+            }
+        }.sorted { ($0.0, $0.2) < ($1.0, $1.2) }
     }
 }

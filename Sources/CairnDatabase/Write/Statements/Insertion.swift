@@ -2,21 +2,22 @@ import CairnBSON
 import CairnQuery
 import CairnStorage
 
-extension Evaluator {
-    func insert(
-        _ request: GroupRequest, _ collection: CollectionState, _ context: EvaluationContext
-    ) throws -> GroupReply? {
-        var run = try beginStatements(request, collection, context)
+/// The statements of an insert command, and the insertion of an upsert.
+enum Insertion {
+    static func execute(
+        _ request: GroupRequest, on collection: CollectionState, _ write: inout WriteOperation
+    ) throws -> WriteStep<GroupReply> {
+        var run = try StatementRun(request, on: collection, write)
         let first = run.next
         var keys: [[UInt8]?] = []
         var isAbsent: [Bool] = []
         if request.documents.count > 1 {
-            let ahead = statementsAhead(changing: 1 + collection.indexes.count)
+            let ahead = write.statementsAhead(changing: 1 + collection.indexes.count)
             // All or none of a request meets this group's slots, so that a stale sender repeats the whole of it.
             // Behind long `_id`s only the epoch sees to that.
             let checked = first == 0 && !collection.owned.isAll ? request.documents.count : ahead
             keys = try firstKeys(of: request.documents[first...].prefix(checked), in: collection)
-            isAbsent = try lookAhead(keys.prefix(ahead))
+            isAbsent = try lookAhead(keys.prefix(ahead), write)
         }
         for (index, document) in zip(first..., request.documents[first...]) {
             if run.isStopped || run.isPaused { break }
@@ -24,27 +25,31 @@ extension Evaluator {
                 run.count(index, StatementResult())
                 continue
             }
-            try statement(index, of: &run, context) { run throws in
+            let need = try run.execute(index, &write) { run, write throws in
                 let place = index - first
                 if place > 0, place == isAbsent.count {
-                    let next = request.documents[index...].prefix(Self.keysTogether)
+                    let next = request.documents[index...].prefix(keysTogether)
                     if place == keys.count { keys += try firstKeys(of: next, in: collection) }
-                    isAbsent += try engine.knownAbsences(
-                        of: keys[place...].prefix(next.count).map { $0?[...] ?? [] }, at: transaction?.snapshot)
+                    isAbsent += try write.term.engine.knownAbsences(
+                        of: keys[place...].prefix(next.count).map { $0?[...] ?? [] }, at: write.transaction?.snapshot)
                 }
-                let key =
-                    try (place < keys.count ? keys[place] : nil)
-                    ?? recordKey(of: document, at: index, in: collection)
-                guard let key else { throw Self.badID(document) }
-                try requireRoom(for: document)
-                try insert(
-                    document, at: index, record: key, into: collection, validation: validation(of: collection),
-                    isAbsent: place < isAbsent.count && isAbsent[place])
+                let known = place < keys.count ? keys[place] : nil
+                let key = try known.map(WriteStep.ready) ?? recordKey(of: document, at: index, in: collection, &write)
+                let need = try key.need(orThen: { key in
+                    try write.reserve(for: document)
+                        ?? insert(
+                            document, at: index, record: key, into: collection,
+                            validation: write.validation(of: collection),
+                            isAbsent: place < isAbsent.count && isAbsent[place], &write)
+                })
+                if let need { return need }
                 run.count(index, StatementResult())
                 run.executed(index, StatementResult())
+                return nil
             }
+            if let need { return .needs(need) }
         }
-        return end(&run, counts: false)
+        return run.end(counts: false, write)
     }
 
     /// Bytes of `_id`s whose keys are made in a few milliseconds, whatever their types.
@@ -53,7 +58,9 @@ extension Evaluator {
     private static let countedDocumentBytes = 1 << 10
 
     /// The keys of so many of the documents as are soon made; the others get theirs when their turn comes.
-    private func firstKeys(of documents: ArraySlice<Document>, in collection: CollectionState) throws -> [[UInt8]?] {
+    private static func firstKeys(
+        of documents: ArraySlice<Document>, in collection: CollectionState
+    ) throws -> [[UInt8]?] {
         var bytes = 0
         let first = documents.prefix { document in
             if document.byteCount >= Self.countedDocumentBytes { bytes += document.first?.bytes.count ?? 0 }
@@ -62,52 +69,61 @@ extension Evaluator {
         return try first.map(collection.recordKeyForInsertion)
     }
 
-    private func recordKey(of document: Document, at index: Int, in collection: CollectionState) throws -> [UInt8]? {
-        guard document.byteCount > Self.idBytesAtOnce, document.first?.bytes.count ?? 0 > Self.idBytesAtOnce else {
-            return try collection.recordKeyForInsertion(of: document)
+    private static func recordKey(
+        of document: Document, at index: Int, in collection: CollectionState, _ write: inout WriteOperation
+    ) throws -> WriteStep<[UInt8]> {
+        guard document.byteCount > idBytesAtOnce, document.first?.bytes.count ?? 0 > idBytesAtOnce else {
+            return .ready(try recordKey(of: document, in: collection))
         }
-        let key: [UInt8] = try work(.key, on: document, of: index, isLong: true) {
-            guard let key = try collection.recordKeyForInsertion(of: document) else { throw Self.badID(document) }
-            return key
+        return try write.prepare(\.key, from: document, of: index, isLong: true) {
+            try recordKey(of: document, in: collection)
         }
+    }
+
+    /// - Throws: ``QueryError`` when its `_id` cannot be one.
+    static func recordKey(of document: Document, in collection: CollectionState) throws -> [UInt8] {
+        guard let key = try collection.recordKeyForInsertion(of: document) else { throw badID(document) }
         return key
     }
 
-    /// In mode `cacheOnly`, asks the engine for the next keys of a request before the first is written.
+    /// While the disk is forbidden, asks the engine for the next keys of a request before the first is written.
     ///
-    /// - Returns: which of them the engine does not have; nothing in mode `any`.
+    /// - Returns: which of them the engine does not have; nothing when the disk may be read.
     /// - Throws: ``ReadLimit/Reached`` when one of them may be on the disk.
-    private func lookAhead(_ keys: ArraySlice<[UInt8]?>) throws -> [Bool] {
-        guard !keys.isEmpty, !limit.mayUseDisk else { return [] }
-        let view = view
+    private static func lookAhead(_ keys: ArraySlice<[UInt8]?>, _ write: WriteOperation) throws -> [Bool] {
+        guard !keys.isEmpty, !write.mayUseDisk else { return [] }
+        let view = write.view
         return try keys.map { key in try key.map { try view.applied($0[...]) == nil } ?? false }
     }
 
     /// Keys that are looked up together share the engine's locks, and their waits for memory overlap.
     private static let keysTogether = 64
 
-    /// Inserts a document whose `_id` is its first field.
+    /// Validates and applies the insertion of a document whose `_id` is its first field.
     ///
     /// - Parameter isAbsent: whether the engine is known not to have the key, so that only the tip can.
-    func insert(
+    static func insert(
         _ document: Document, at index: Int, record key: [UInt8], into collection: CollectionState,
-        validation: DocumentValidation?, isAbsent: Bool = false
-    ) throws {
-        guard document.byteCount <= options.documentBytesMax else { throw Self.tooLarge(document) }
-        try lock(key, in: collection)
-        let existing = isAbsent ? view.layers?.lookup(key[...]) ?? nil : try view.get(key[...])
+        validation: DocumentValidation?, isAbsent: Bool = false, _ write: inout WriteOperation
+    ) throws -> WriteNeed? {
+        guard document.byteCount <= write.term.options.documentBytesMax else { throw tooLarge(document) }
+        if let need = try write.term.lock(key, in: collection.id, for: write.transaction) { return need }
+        let existing = isAbsent ? write.view.layers?.lookup(key[...]) ?? nil : try write.view.get(key[...])
         if existing != nil {
             let id = document["_id"] ?? .null
             throw QueryError.duplicateKey(
                 namespace: collection.descriptor.namespace, index: "_id_", pattern: ["_id": 1], value: ["_id": id])
         }
         if let validation {
-            try work(.validation, on: document, of: index) { try validation.check(document, replacing: nil) }
+            let step = try write.prepare(\.validation, from: document, of: index) {
+                try validation.check(document, replacing: nil)
+            }
+            if case .needs(let need) = step { return need }
         }
-        let room = try makeRoom(for: document, in: collection, of: index)
-        try write(document, over: nil, record: key, in: collection, besides: room?.entries, of: index)
-        count(collection, documents: 1, bytes: document.byteCount)
-        if let room { try append(document, record: key, room, to: collection) }
+        let change = DocumentChange(collection: collection, key: key, old: nil, new: document, statement: index)
+        return try CappedChange.inserting(document, into: collection, of: index, &write)
+            .then { try change.validate(capped: $0, &write) }
+            .need(orUse: { try $0.apply(&write) })
     }
 
     /// Arrays, regular expressions and undefined cannot be an `_id`, nor what looks like operators.
@@ -125,7 +141,7 @@ extension Evaluator {
             .name.string
     }
 
-    static func badID(_ document: Document) -> QueryError {
+    private static func badID(_ document: Document) -> QueryError {
         switch document["_id"] {
         case nil: QueryError(.badValue, "a document has no _id as its first field")
         case .array: QueryError(.invalidIdField, "The '_id' value cannot be of type array")
@@ -140,7 +156,7 @@ extension Evaluator {
         }
     }
 
-    static func tooLarge(_ document: Document) -> QueryError {
+    private static func tooLarge(_ document: Document) -> QueryError {
         QueryError(
             .bsonObjectTooLarge, "object to insert too large. size in bytes: \(document.byteCount), max size: 16777216")
     }
@@ -153,7 +169,7 @@ extension CollectionState {
     func recordKeyForInsertion(of document: Document) throws -> [UInt8]? {
         guard let first = document.first, first.isNamed("_id") else { return nil }
         let id = first.value
-        guard Evaluator.canBeID(id) else { return nil }
+        guard Insertion.canBeID(id) else { return nil }
         var key: [UInt8] = []
         key.reserveCapacity(40)
         let slot = makeRecordKey(id: id, in: &key)

@@ -54,40 +54,38 @@ struct Expiry {
         }
         return (records, false)
     }
-}
 
-extension Evaluator {
     /// Deletes as a client's deletion would, with all entries, in as many log entries as one request may have.
-    func expireDocuments(
-        _ request: GroupRequest, _ collection: CollectionState, _ context: EvaluationContext
-    ) throws -> GroupReply {
+    static func execute(
+        _ request: GroupRequest, on collection: CollectionState, _ write: inout WriteOperation
+    ) throws -> WriteStep<GroupReply> {
         guard let expiry = try Expiry(request, in: collection) else {
-            return GroupReply(ExpireDocumentsReply(deleted: 0, next: nil))
+            return .ready(GroupReply(ExpireDocumentsReply(deleted: 0, next: nil)))
         }
-        // All are read before the first goes: a read that needs the disk puts the request aside while nothing is written.
-        let (records, hasMore) = try prepared?.expired ?? expiry.records(view, bytesMax: options.proposalBytesMax)
+        // All are read before the first goes, while the request can still be offloaded.
+        let (known, view) = (write.prepared?.expired, write.view)
+        let (records, hasMore) = try known ?? expiry.records(view, bytesMax: write.term.options.proposalBytesMax)
         // What was written since its preparation may have a later date. If not, the next pass takes it.
-        let isStillPast = try records.map { try prepared?.expired == nil || view.get($0.key[...]) == $0.document.bytes }
+        let isStillPast = try records.map { try known == nil || view.get($0.key[...]) == $0.document.bytes }
         var (passed, removed) = (0, 0)
         // The next step reads the rest again, so an eighth goes however long that takes.
-        while passed < records.count, passed <= records.count / 8 || !isShareOver {
-            do {
-                if isStillPast[passed] {
-                    try remove(records[passed].document, record: records[passed].key, from: collection, of: 0)
-                    removed += 1
-                }
-            } catch is Locked {
-                // The same holds for what a transaction has written.
-            } catch is Unprepared where removed > 0 {
+        deleting: while passed < records.count, passed <= records.count / 8 || !write.isSliceOver {
+            if isStillPast[passed] {
+                let match = (records[passed].key, records[passed].document)
+                switch try DocumentChange(deleting: match, from: collection, statement: 0).execute(&write) {
+                case nil: removed += 1
+                // The next pass also takes what a transaction has written.
+                case .blocked?: break
                 // The next step begins with this document.
-                break
+                case _? where removed > 0: break deleting
+                case let need?: return .needs(need)
+                }
             }
             passed += 1
-            if isBatchFull { closeBatch(nowMilliseconds: context.nowMilliseconds) }
+            write.term.closeBatchIfFull(write.context)
         }
-        let goesOn = passed > 0 && (hasMore || passed < records.count)
-        return GroupReply(
-            ExpireDocumentsReply(deleted: removed, next: goesOn ? Binary(records[passed - 1].entry) : nil))
+        let next = passed > 0 && (hasMore || passed < records.count) ? Binary(records[passed - 1].entry) : nil
+        return .ready(GroupReply(ExpireDocumentsReply(deleted: removed, next: next)))
     }
 }
 

@@ -4,7 +4,7 @@ import CairnQuery
 /// The statements of one write command: which of them a retry finds executed, what went wrong with which, and what the
 /// session has to remember.
 struct StatementRun {
-    /// A list for the reply. Each share adds a part of its own, and so need not copy what the earlier ones found.
+    /// A list for the reply. Each slice adds a part of its own, and so need not copy what the earlier ones found.
     private struct Findings {
         private var earlier: [[Value]] = []
         private var own: [Value] = []
@@ -31,6 +31,8 @@ struct StatementRun {
     private(set) var isPaused = false
     /// Whether that has to wait until what was written is applied.
     private(set) var waitsForCommit = false
+    /// True if it has to wait for the reservation for large documents.
+    private(set) var waitsForReservation = false
     /// The first statement that is not done.
     private(set) var next = 0
 
@@ -42,7 +44,7 @@ struct StatementRun {
     private var errors = Findings()
     private var failed: Set<Int> = []
 
-    init(_ request: GroupRequest, session: SessionID?, record: SessionRecord?) {
+    private init(_ request: GroupRequest, session: SessionID?, record: SessionRecord?) {
         statementIDs = request.statementIDs
         count = request.documents.count
         self.session = session
@@ -71,10 +73,10 @@ struct StatementRun {
     private var hasOpenStatements: Bool { (0..<max(count, 1)).contains { earlierResult($0) == nil } }
 
     /// Whether this copy must not be carried out; see `Repetition`.
-    var isFenced: Bool { record?.isFenced(repetition) == true && hasOpenStatements }
+    private var isFenced: Bool { record?.isFenced(repetition) == true && hasOpenStatements }
 
     /// Keeps earlier copies from doing what this one, which is about to be answered, has left undone.
-    mutating func fenceEarlierCopies() {
+    private mutating func fenceEarlierCopies() {
         guard let repetition, record != nil, hasOpenStatements else { return }
         record?.addFence(repetition)
         isRecordChanged = true
@@ -87,7 +89,7 @@ struct StatementRun {
 
     /// Goes on where an earlier evaluation of the request came to. What its statements did is in the session's record,
     /// but not what was wrong with them.
-    mutating func goOn(from earlier: StatementRun) {
+    private mutating func goOn(from earlier: StatementRun) {
         next = earlier.next
         n = earlier.n
         nModified = earlier.nModified
@@ -149,134 +151,115 @@ struct StatementRun {
 
     mutating func addUpserted(_ index: Int, _ id: Value) { upserted.append(WriteReply.upserted(id, at: index)) }
 
-    mutating func fail(_ index: Int, _ error: QueryError) {
+    private mutating func fail(_ index: Int, _ error: QueryError) {
         errors.append(WriteReply.error(error, at: index))
         failed.insert(index)
     }
 
     /// Writes the session's record into the open batch if statements were added since.
-    mutating func flush(into evaluator: Evaluator) {
+    mutating func flush(_ write: WriteOperation) {
         guard isRecordChanged, let session, let record else { return }
-        evaluator.store(record, of: session)
+        write.store(record, of: session)
         isRecordChanged = false
     }
 
-    /// - Parameter counts: whether the reply has `nModified`, as that of an update does.
-    /// - Returns: nil when there is more to do.
-    func reply(counts: Bool) -> GroupReply? {
-        guard !isPaused else { return nil }
-        return GroupReply(
-            WriteReply(
-                matched: n, modified: counts ? nModified : nil, upserted: upserted.all, errors: errors.all, each: each))
-    }
-}
+    // MARK: - Life cycle
 
-extension Evaluator {
-    /// Starts the statements of a write command.
+    /// Starts the statements of a write command, or goes on with them.
     ///
     /// - Throws: ``QueryError`` 225 or 217 when the session is past the request; ``GroupFailure/claimLost``;
-    ///   ``GroupFailure/staleEpoch(current:)`` when it has to wait, see ``quiesce(_:_:_:)``.
-    func beginStatements(
-        _ request: GroupRequest, _ collection: CollectionState, _ context: EvaluationContext
-    ) throws -> StatementRun {
-        let earlier = prepared?.run
-        guard let stamp = request.session else {
-            var run = StatementRun(request, session: nil, record: nil)
-            if let earlier { run.goOn(from: earlier) }
-            try requireNoQuiet(for: request, run, in: collection, context)
-            return run
+    ///   ``GroupFailure/staleEpoch(current:)`` when it has to wait, see ``Quiescence``.
+    init(_ request: GroupRequest, on collection: CollectionState, _ write: WriteOperation) throws {
+        if let stamp = request.session {
+            let retryable = RetryableWrite(stamp, part: request.part)
+            self.init(request, session: retryable.session, record: try retryable.begin(request, on: collection, write))
+            // What was carried out before is reported again to anyone.
+            if let attempt = request.attempt, hasOpenStatements {
+                try write.term.claims.require(retryable.session, retryable.claim(attempt))
+            }
+            if isFenced { throw GroupFailure.unavailable("a later copy of this write has been answered") }
+        } else {
+            self.init(request, session: nil, record: nil)
         }
-        let session = SessionID(stamp, part: request.part)
-        let copy = awaitsRetries(collection, context) ? collection.id : nil
-        var record = try beginWrite(stamp, session, context)
-        record = try withOtherParts(record, of: request, stamp, session, adoptedBy: copy)
-        if let copy { record = try withAdopted(record, stamp, session, by: copy) }
-        var run = StatementRun(request, session: session, record: record)
-        try requireClaim(of: request, run)
-        if run.isFenced { throw GroupFailure.unavailable("a later copy of this write has been answered") }
-        if let earlier { run.goOn(from: earlier) }
-        try requireNoQuiet(for: request, run, in: collection, context)
-        return run
+        if let earlier = write.prepared?.run { goOn(from: earlier) }
+        if write.term.quiescence.isQuiet(collection.id, write.context),
+            request.documents.contains(where: request.isAboutMany),
+            request.documents.indices.allSatisfy({ earlierResult($0) == nil })
+        {
+            throw GroupFailure.staleEpoch(current: collection.epoch)
+        }
     }
 
-    /// Ends an evaluation of statements: with the reply, or, when there is more to do, with nil and ``resting``.
-    func end(_ run: inout StatementRun, counts: Bool) -> GroupReply? {
-        store(ending: &run)
-        if run.isPaused { resting = run }
-        return run.reply(counts: counts)
+    /// Carries out one statement of several. An error of the statement is noted; one of the disk ends the request.
+    ///
+    /// When the batch has become as large as a log entry should be, it is closed, with the session's record in it.
+    ///
+    /// - Returns: what the request needs, if this evaluation has nothing to show. Otherwise a need pauses the run.
+    mutating func execute(
+        _ index: Int, _ write: inout WriteOperation,
+        _ body: (inout StatementRun, inout WriteOperation) throws -> WriteNeed?
+    ) throws -> WriteNeed? {
+        write.beginStatement(index, isOneOfOrdered: isOrdered && count > 1)
+        var need: WriteNeed?
+        do { need = try body(&self, &write) } catch {
+            if let exceeded = write.need(for: error) {
+                need = exceeded
+            } else if let error = error as? QueryError {
+                fail(index, error)
+            } else {
+                // What the statements before wrote stays, and so must the memory of it.
+                flush(write)
+                throw error
+            }
+        }
+        if let need, !pause(at: index, for: need, write) { return need }
+        if write.isIndivisible, index + 1 < count { return nil }
+        if write.term.isBatchFull {
+            flush(write)
+            write.term.closeBatch(nowMilliseconds: write.context.nowMilliseconds)
+        }
+        if index + 1 < count, !isPaused, !isStopped, write.mustYield { rest(before: index + 1) }
+        return nil
+    }
+
+    /// - Returns: false if the run is not paused, because the request has to ask for `need` at once.
+    private mutating func pause(at index: Int, for need: WriteNeed, _ write: WriteOperation) -> Bool {
+        switch need {
+        case .conflict:
+            // The transaction ends or begins anew, with all that its statements did.
+            return false
+        case .reservation:
+            rest(before: index)
+            waitsForReservation = true
+        case .search where write.hasWritten:
+            // It begins anew with this statement, and nothing written, once what the former ones wrote is applied.
+            pause(at: index, nil)
+        case .search where write.prepared?.run?.waitsForCommit == false:
+            // Its documents are looked for in applied state, which may still lack what the last slice wrote.
+            rest(before: index, waitsForCommit: true)
+        default:
+            // The statements before it are done, and are applied before this one is prepared.
+            guard write.hasWritten || index > (write.prepared?.run?.next ?? 0) else { return false }
+            rest(before: index, waitsForCommit: true)
+        }
+        return true
+    }
+
+    /// Ends an evaluation of statements, with the reply unless the run is paused.
+    ///
+    /// - Parameter counts: whether the reply has `nModified`, as that of an update does.
+    mutating func end(counts: Bool, _ write: WriteOperation) -> WriteStep<GroupReply> {
+        store(write)
+        guard !isPaused else { return .needs(.slice(self)) }
+        let reply = WriteReply(
+            matched: n, modified: counts ? nModified : nil, upserted: upserted.all, errors: errors.all, each: each)
+        return .ready(GroupReply(reply))
     }
 
     /// Writes what the session has to remember of an evaluation.
-    func store(ending run: inout StatementRun) {
-        // What is put aside is evaluated anew, and must not have written.
-        if !run.isPaused, hasWritten || !isToBePutAside { run.fenceEarlierCopies() }
-        run.flush(into: self)
-    }
-
-    /// Statements whose documents are looked for together: as many as are carried out before others have their turn.
-    /// For those behind them it would have to be done again.
-    func statementsAhead(changing keys: Int) -> Int {
-        min(
-            options.changeCostAtOnce / (Self.statementCost + keys) + 1, share == nil ? .max : Self.statementsAheadInTime
-        )
-    }
-
-    /// So many fit into the shortest share that goes by the clock.
-    private static let statementsAheadInTime = 32
-
-    /// In mode `cacheOnly`, looks for the documents that the statements name by `_id`: a statement can still be put
-    /// aside when an earlier one has written, but that has to commit first.
-    ///
-    /// - Throws: ``ReadLimit/Reached`` when one of them may be on the disk.
-    func lookAhead(_ statements: ArraySlice<Document>, in collection: CollectionState) throws {
-        guard statements.count > 1, !limit.mayUseDisk else { return }
-        var key: [UInt8] = []
-        for statement in statements {
-            guard let id = statement["q"]?.asDocument?["_id"], KeySpace.isPlainID(id) else { continue }
-            collection.makeRecordKey(id: id, in: &key)
-            _ = try view.get(key[...])
-        }
-    }
-
-    /// Carries out one statement of several; an error of the statement is noted, one of the disk ends the request.
-    ///
-    /// When the batch has become as large as a log entry should be, it is closed, with the session's record in it.
-    func statement(
-        _ index: Int, of run: inout StatementRun, _ context: EvaluationContext,
-        _ body: (inout StatementRun) throws -> Void
-    ) throws {
-        beginStatement(index)
-        changes.order.matters = run.isOrdered && run.count > 1 && transaction == nil && catalog.level >= .safeguards
-        defer { changes.order.matters = false }
-        do {
-            try body(&run)
-        } catch is NoRoomYet {
-            waitsForRoom = true
-            run.rest(before: index)
-        } catch let need as Unprepared where hasWritten && !need.hasDocument {
-            // It begins anew with this statement, and nothing written, once what the former ones wrote is applied.
-            run.pause(at: need.statement, nil)
-        } catch let need as Unprepared where !need.hasDocument && prepared?.run?.waitsForCommit == false {
-            // Its documents are looked for in applied state, which may still lack what the last share wrote.
-            run.rest(before: index, waitsForCommit: true)
-        } catch  where isToBePutAside || ReadLimit.isReached(error) || error is Unprepared || error is Locked {
-            // This statement has written nothing. Those before it are done, and applied before this one is prepared.
-            guard hasWritten || index > (prepared?.run?.next ?? 0) else {
-                throw isToBePutAside ? TooManySteps() : error
-            }
-            run.rest(before: index, waitsForCommit: true)
-        } catch let error as QueryError {
-            run.fail(index, error)
-        } catch {
-            // What the statements before wrote stays, and so must the memory of it.
-            run.flush(into: self)
-            throw error
-        }
-        if isIndivisible, index + 1 < run.count { return }
-        if isBatchFull {
-            run.flush(into: self)
-            closeBatch(nowMilliseconds: context.nowMilliseconds)
-        }
-        if index + 1 < run.count, !run.isPaused, !run.isStopped, hasHadItsShare { run.rest(before: index + 1) }
+    mutating func store(_ write: WriteOperation) {
+        // An evaluation that is over its budget begins anew, and must not have written.
+        if !isPaused, write.hasWritten || !write.isOverBudget { fenceEarlierCopies() }
+        flush(write)
     }
 }
