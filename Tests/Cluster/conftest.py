@@ -278,7 +278,9 @@ def pytest_configure(config):
 
 
 # One of these that began last would keep its lane at work for minutes after the others have ended.
-LONGEST_FILES = ("test_suites", "test_hostile_queries", "test_faults_rig", "test_much_to_do", "test_faults_defects")
+LONGEST_FILES = (
+    "test_much_to_do", "test_faults_defects", "test_faults_rig", "test_disks", "test_readme", "test_faults",
+    "test_hostile_queries")
 
 
 def pytest_collection_modifyitems(items):

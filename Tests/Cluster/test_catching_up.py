@@ -3,9 +3,12 @@
 import random
 import time
 
+import pytest
 from conftest import AS_INSTALLED, Cluster
 from test_membership import wait_until
 from timing import in_time
+
+pytestmark = pytest.mark.long
 
 
 def test_F12_writes_go_on_soon_when_their_majority_needs_a_snapshot():

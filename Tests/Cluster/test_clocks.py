@@ -41,6 +41,7 @@ def test_a_suspended_process_sees_by_one_clock_alone_how_long_it_was(tmp_path):
     assert 0 <= monotonic < 1 and since_start >= 2 and wall >= 2
 
 
+@pytest.mark.long
 def test_A17_a_suspended_leader_that_wakes_serves_no_stale_read(cluster, tmp_path):
     registers = cluster.client().ledger.suspended
     registers.drop()

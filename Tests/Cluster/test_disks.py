@@ -95,6 +95,7 @@ class SmallDisks(Cluster):
         super().remove()
 
 
+@pytest.mark.long
 def test_A41_C28_a_stream_has_each_write_that_full_disks_took_and_none_that_they_refused():
     cluster = SmallDisks()
     try:
@@ -204,6 +205,7 @@ def test_A41_full_disks_make_nodes_read_only_until_there_is_room_and_nothing_is_
         cluster.remove()
 
 
+@pytest.mark.long
 def test_A41_a_drop_makes_room_on_disks_that_take_no_other_writes():
     cluster = SmallDisks(CAIRN_STORAGE_MEMTABLE_BYTES=str(4 * MIB))
     try:
@@ -232,6 +234,7 @@ def test_A41_a_drop_makes_room_on_disks_that_take_no_other_writes():
         cluster.remove()
 
 
+@pytest.mark.long
 def test_A41_an_update_of_many_documents_that_fills_the_disks_changes_each_once_or_not_at_all():
     # What is in memory has to fit into the reserve.
     cluster = SmallDisks(CAIRN_STORAGE_MEMTABLE_BYTES=str(MIB))
@@ -335,6 +338,7 @@ def test_B28_a_node_with_damaged_files_starts_says_so_and_is_rebuilt_from_its_pe
         cluster.remove()
 
 
+@pytest.mark.long
 def test_A33_a_node_with_damage_in_its_raft_log_leaves_that_group_and_joins_it_anew_while_clients_write():
     cluster = Cluster()
     try:

@@ -317,6 +317,7 @@ def test_documents_up_to_sixteen_mebibytes(db):
     assert db.large.count_documents({}) == 1
 
 
+@pytest.mark.long
 def test_scans_from_many_clients_at_once_all_end(shared_cluster):
     """Answers that come while a router is about to wait for them wake it all the same."""
     collection = shared_cluster.client().scans.many

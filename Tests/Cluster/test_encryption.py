@@ -157,6 +157,7 @@ def packets():
             thread.join()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("protection", ["none", "certificates", "shared key"])
 def test_E21_no_disk_and_no_wire_shows_a_canary(tmp_path, protection):
     """Without protection they all do, so the search can find them."""

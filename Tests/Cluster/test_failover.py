@@ -170,6 +170,7 @@ def test_A52_a_rolling_restart_under_load_loses_nothing_and_fails_nothing(cluste
 FAKETIME = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
 
 
+@pytest.mark.long
 @pytest.mark.skipif(not FAKETIME, reason="Debian's package faketime is not installed")
 def test_A16_wall_clocks_that_jump_an_hour_cost_no_election():
     """Each node's wall clock is set by a file of its own; the monotonic clocks go on as they are."""

@@ -155,6 +155,7 @@ def test_A10_a_leader_that_hears_nothing_steps_down(cluster):
     cluster.wait_for_leaders()
 
 
+@pytest.mark.long
 def test_A10_no_loop_waits_for_a_silent_leader_that_its_node_knows_to_be_replaced(cluster):
     def insert(connection):
         began = time.monotonic()

@@ -140,6 +140,7 @@ def run(tmp_path, *words, **environment):
     return done
 
 
+@pytest.mark.long
 @needs_a_compiler
 @needs_deliberate_bugs
 @pytest.mark.parametrize("defect, fault, workloads, minutes, checker, environment", DEFECTS)

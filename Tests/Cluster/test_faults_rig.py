@@ -383,9 +383,11 @@ def test_a_run_is_only_late_when_nothing_else_is_wrong():
 
 
 @pytest.mark.parametrize("what, minutes", [
-    ("sigkill --secure", "0.3"), ("random", "0.7"),
+    ("sigkill --secure", "0.3"),
+    pytest.param("random", "0.7", marks=pytest.mark.long),
     # With the workloads that would show lost writes, and stale reads.
-    ("power-cut --workloads set,swift-set,indexed,retry,bank", "0.3"), ("frozen --workloads register,txn", "0.3"),
+    pytest.param("power-cut --workloads set,swift-set,indexed,retry,bank", "0.3", marks=pytest.mark.long),
+    pytest.param("frozen --workloads register,txn", "0.3", marks=pytest.mark.long),
 ])
 def test_a_short_run_keeps_every_promise_and_leaves_nothing_behind(tmp_path, what, minutes):
     done = faults(tmp_path, "run", *what.split(), "--minutes", minutes, "--seed", "1", "--report", str(tmp_path / "report.html"))
@@ -401,6 +403,7 @@ def test_a_short_run_keeps_every_promise_and_leaves_nothing_behind(tmp_path, wha
     assert not (tmp_path / "runs").exists()
 
 
+@pytest.mark.long
 def test_clients_in_swift_go_on_after_each_fault(tmp_path):
     names = [name for name in workload.REGISTRY if name.startswith("swift-")]
     done = faults(tmp_path, "run", "sigkill", "--minutes", "0.5", "--seed", "2", "--keep", "--workloads", ",".join(names))

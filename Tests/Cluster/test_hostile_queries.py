@@ -322,6 +322,7 @@ def test_E23_an_expression_that_runs_for_long(db, kind):
     run_briefly(db, find({}, on="one", projection={"v": expression}))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", EXPRESSIONS)
 def test_an_expression_that_runs_for_long_in_a_write(db, kind):
     expression = EXPRESSIONS[kind]
@@ -330,6 +331,7 @@ def test_an_expression_that_runs_for_long_in_a_write(db, kind):
     run_briefly(db, {"findAndModify": "one", "query": {"_id": 1}, "update": [{"$set": {"v": expression}}]})
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", EXPRESSIONS)
 def test_an_expression_that_runs_for_long_where_groups_meet(db, kind):
     expression = EXPRESSIONS[kind]
@@ -380,6 +382,7 @@ def test_E23_a_stage_that_makes_much(db, kind):
     run(db, aggregate(STAGES[kind], allowDiskUse=False), BOUNDED, seconds=3, may_succeed=kind in ("searching a graph", "densifying"))
 
 
+@pytest.mark.long
 def test_sorting_and_grouping_more_than_fits(db):
     wide = [{"$unwind": "$n"}, {"$set": {"p": {"$concat": ["$s", "$s", {"$toString": "$n"}]}}}]
     for rest in (
@@ -400,6 +403,7 @@ def test_E23_a_huge_in(db):
     in_time(run(db, update, IN_TIME, seconds=10, may_succeed=True) is None, "ten seconds were not enough")
 
 
+@pytest.mark.long
 def test_a_filter_that_takes_seconds_for_each_document(db):
     slow = {"$expr": {"$gt": [{"$sum": {"$map": {"input": {"$range": [0, 2_000_000]}, "in": {"$add": ["$$this", "$x"]}}}}, -1]}}
     for command in (
@@ -463,6 +467,7 @@ def test_queries_that_nobody_ends_keep_no_other_long_one_from_its_end(db, hostil
     assert ended == [INTERRUPTED] * 12
 
 
+@pytest.mark.long
 def test_E23_cursors_and_sessions_without_end(db, hostile):
     """Up to 100,000 of each, asked for as fast as a socket takes them. The first ones, which pass the limit, are over
     all groups, and the rest over one, which costs far less."""

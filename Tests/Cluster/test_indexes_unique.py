@@ -168,6 +168,7 @@ def test_no_write_is_lost_or_doubled_while_a_unique_index_is_made(cluster, db):
     assert db.command("validate", "users")["valid"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", CONVERSIONS)
 @pytest.mark.parametrize("after", [0.02, 0.15, 0.4, 0.8])
 def test_a_router_that_is_killed_midway_leaves_the_old_or_the_new(cluster, db, name, after):

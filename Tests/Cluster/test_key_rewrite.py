@@ -9,6 +9,8 @@ from test_disks import data
 from test_encryption import new_key
 from test_tls import cairn
 
+pytestmark = pytest.mark.long
+
 
 def holders(folder, pieces):
     """The files that have one of these in them."""

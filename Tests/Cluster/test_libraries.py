@@ -12,6 +12,8 @@ import pytest
 
 import gridfs
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(scope="module")
 def cluster(installed_cluster):

@@ -44,6 +44,7 @@ def db(cluster):
     client.drop_database("long")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", [insert, bulk_write])
 def test_F01_one_long_insertion_writes_no_more_than_several_short_ones(cluster, db, command):
     def written(name, each):

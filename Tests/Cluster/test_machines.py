@@ -29,6 +29,7 @@ def refusal(folder, *words, **environment):
     return done.stdout
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("told", [{}, {"TELLS_ALIGNMENT": "1"}], ids=["writes are refused", "statx tells"])
 def test_a_replica_catches_up_without_hard_links_on_blocks_of_16_kib(tmp_path, told):
     library = tmp_path / "odd.so"

@@ -142,6 +142,7 @@ def test_a_node_is_replaced_by_another(own_cluster):
     load.check(cluster.node(1), cluster.node(2))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("own_cluster", ["0"], indirect=True)
 def test_a_node_that_returns_hears_of_its_new_peer_though_the_cluster_has_no_leader(own_cluster):
     cluster = own_cluster
@@ -175,6 +176,7 @@ def log_of(cluster, number):
     return pathlib.Path(cluster.directory, f"node-{number}", "log").read_text()
 
 
+@pytest.mark.long
 def test_a_single_node_that_is_joined_by_two_takes_three_copies_and_the_number_can_be_changed():
     cluster, joined = Cluster(nodes=1), []
     first = cluster.addresses[0]
@@ -202,6 +204,7 @@ def test_a_single_node_that_is_joined_by_two_takes_three_copies_and_the_number_c
         cluster.remove()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("own_cluster", ["0"], indirect=True)
 def test_one_command_brings_a_node_back_with_an_empty_disk(own_cluster):
     cluster, data = own_cluster, f"{own_cluster.directory}/node-2/data"
@@ -273,6 +276,7 @@ def test_the_list_says_what_nodes_hold_while_no_group_has_a_leader(own_cluster):
     assert [row[7] for row in rows[-3:]] == ["7"] * 3
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("way", ["readyz", "status --wait"])
 def test_a_node_is_not_ready_while_it_catches_up(own_cluster, way):
     def answer():
@@ -291,6 +295,7 @@ def test_a_node_is_not_ready_while_it_catches_up(own_cluster, way):
     assert all(group["appliedIndex"] >= wanted[n]["commitIndex"] for n, group in own_cluster.status(3).items())
 
 
+@pytest.mark.long
 def test_the_rolling_restart_of_the_manual_gives_no_error_and_no_wait_of_a_second(own_cluster):
     cluster = own_cluster
     with Load(cluster, "rolling", writers=4) as load:

@@ -27,6 +27,7 @@ QUERIES = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", QUERIES)
 def test_idle_cursors_leave_the_memory_to_others(letters, kind):
     cursors = [QUERIES[kind](letters.letters) for _ in range(IDLE_CURSORS)]

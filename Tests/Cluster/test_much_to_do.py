@@ -249,6 +249,7 @@ def test_F01_a_bulk_write_of_everything(beside, db):
     assert db.documents.count_documents({"v": 1}) == 3 * count
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("placement", ["single", "spread"])
 def test_F01_a_bulk_write_of_which_every_statement_fails(beside, db, placement):
     db.command("create", "documents", placement=placement)
@@ -270,6 +271,7 @@ def test_F01_updates_in_a_collection_that_is_not_there(beside, db):
         assert db.nothing.bulk_write(statements).matched_count == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("placement", ["single", "spread"])
 @pytest.mark.parametrize("ordered", [False, True])
 def test_F01_the_command_bulkWrite_with_kinds_by_turns_happens_once(beside, db, ordered, placement):
@@ -339,6 +341,7 @@ def test_F02_the_largest_documents(beside, db):
         assert [document["count"] for document in joined] == [1] * count
 
 
+@pytest.mark.long
 @pytest.mark.largest_documents
 def test_F02_the_largest_documents_with_their_images_for_a_stream(beside, db):
     first, second = (random.Random(seed).randbytes(NEARLY_16_MIB) for seed in (1, 2))
@@ -402,6 +405,7 @@ def test_F04_a_document_with_a_long_indexed_array(beside, db):
     assert db.command("validate", "lists")["valid"]
 
 
+@pytest.mark.long
 def test_F04_long_arrays_that_fight_over_one_value_of_a_unique_index(beside, db):
     count = size(100_000, 1_000_000)
     db.lists.create_index("values", unique=True)
@@ -420,6 +424,7 @@ def test_F04_long_arrays_that_fight_over_one_value_of_a_unique_index(beside, db)
     assert db.command("validate", "lists")["valid"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("unique", [False, True])
 def test_F04_a_long_indexed_array_in_a_transaction(beside, db, unique):
     count = 99_000 if unique else size(200_000, 1_000_000)
@@ -448,6 +453,7 @@ def test_F04_a_long_indexed_array_is_pushed_out_of_a_capped_collection(beside, d
     assert db.command("validate", "lists")["valid"]
 
 
+@pytest.mark.long
 @pytest.mark.largest_documents
 def test_F04_a_capped_collection_sheds_more_index_entries_than_one_write_may_have(db):
     db.create_collection("lists", capped=True, size=32 * MIB).create_index([("text", 1), ("values", 1)])
@@ -461,6 +467,7 @@ def test_F04_a_capped_collection_sheds_more_index_entries_than_one_write_may_hav
     assert db.command("validate", "lists")["valid"]
 
 
+@pytest.mark.long
 def test_F04_long_lists_and_costly_filters_where_no_group_looks_at_them(beside, db):
     count = size(40_000, 400_000)
     sessions = [{"id": Binary(number.to_bytes(16), 4)} for number in range(count)]
@@ -486,11 +493,13 @@ def test_F04_long_lists_and_costly_filters_where_no_group_looks_at_them(beside, 
         assert db.spread.find({"_id": {"$in": list(range(30_000))}}).explain()["executionStats"]["nReturned"] == 0
 
 
+@pytest.mark.long
 def test_F09_distinct_gives_as_many_numbers_as_fit_into_an_answer(db):
     db.lists.insert_many({"values": list(range(first, first + 1_000))} for first in range(0, 750_000, 1_000))
     assert len(db.lists.distinct("values")) == 750_000
 
 
+@pytest.mark.long
 def test_F04_index_entries_of_hundreds_of_megabytes_are_refused(beside, db):
     """They compress so well that a log entry could carry them, and no replica would unpack it."""
     document = {"text": "a" * 200_000, "values": list(range(2_000))}
@@ -573,6 +582,7 @@ def test_F04_long_lists_from_many_clients(beside, db):
         at_once(clients, ask)
 
 
+@pytest.mark.long
 def test_F05_many_names(beside, db):
     count, databases = size(1_200, 10_000), size(20, 1_000)
     with beside.bystander(f"{count} collections and {databases} databases"):
@@ -589,6 +599,7 @@ def test_F05_many_names(beside, db):
     assert db.list_collection_names() == []
 
 
+@pytest.mark.long
 def test_F05_many_collections_with_schemas(beside, db):
     """Together they are more than a sort may hold in memory."""
     count, fields = size(60, 4_000), size(400, 200)
@@ -605,6 +616,7 @@ def test_F05_many_collections_with_schemas(beside, db):
     assert db.list_collection_names() == []
 
 
+@pytest.mark.long
 @pytest.mark.largest_documents
 def test_F04_a_validator_that_fills_a_document(beside, db):
     count = size(300_000, 1_200_000)
@@ -702,6 +714,7 @@ def ask_without_reading(address, command, buffer=None):
     return connection
 
 
+@pytest.mark.long
 @pytest.mark.largest_documents
 def test_F07_clients_that_hardly_read(beside, db):
     db.large.insert_many([{"_id": n, "text": bytes(NEARLY_16_MIB)} for n in range(3)])
@@ -777,6 +790,7 @@ def herd_of(count, cluster):
         yield herd
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "kind, connections", [("updates", 3), ("sums", 3), *((kind, 600) for kind in SMALL_REQUESTS if kind != "updates")])
 def test_F08_small_requests_that_come_all_at_once(beside, db, kind, connections):
@@ -873,6 +887,7 @@ def test_F10_a_counter_that_all_increment(beside, db):
         assert counters.find_one()["n"] == clients * turns
 
 
+@pytest.mark.long
 @pytest.mark.largest_documents
 def test_F10_an_array_of_8_mb_to_which_all_append(beside, db):
     clients, turns = 16, size(2, 20)
@@ -932,6 +947,7 @@ def test_F11_heavy_questions(beside, db):
         at_once(8, ask)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("place", ["group", "router"])
 def test_F11_more_endless_queries_than_threads_keep_no_bulk_waiting(beside, db, place):
     db.documents.insert_one({"n": 10_000})
@@ -967,6 +983,7 @@ def test_F11_more_endless_queries_than_threads_keep_no_bulk_waiting(beside, db, 
         in_time(not select.select(askers, [], [], 0)[0], "the bulk has waited for the end of a query")
 
 
+@pytest.mark.long
 def test_F12_the_day_after_a_bulk_load(beside, db):
     count = size(25_000, 5_000_000)
     fill(db.documents, count, text="x" * 500)
@@ -987,6 +1004,7 @@ def test_F12_the_day_after_a_bulk_load(beside, db):
     assert db.documents.count_documents({"n": {"$gte": 0}}) == count
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("length", [20_000, 900_000, pytest.param(NEARLY_16_MIB, marks=pytest.mark.largest_documents)])
 def test_F12_long_documents_are_spread_beside_a_reader(beside, db, length):
     """Reads in one group of each node make the copy pause. In the other groups it has to go on by itself."""
@@ -1027,6 +1045,7 @@ def test_a_query_over_several_groups_does_not_wait_for_a_heartbeat_after_a_write
     in_time(written - quiet < (0.001 if STRICT else 0.010), f"{(written - quiet) * 1e3:.1f} ms more after a write")
 
 
+@pytest.mark.long
 def test_F04_changes_of_a_long_unique_array_happen_once_though_leaders_are_killed(beside, db):
     """Most of their time goes to other threads, which work out, check, pack and unpack the entries."""
     count, done, is_over = 60_000, [], threading.Event()
@@ -1100,6 +1119,7 @@ def test_F02_large_documents_whose_leader_is_killed_arrive_whole(beside, db):
     beside.cluster.wait_for_leaders()
 
 
+@pytest.mark.long
 @pytest.mark.largest_documents
 def test_F12_large_documents_are_spread_whole_though_a_node_is_killed(beside, db):
     documents = [{"_id": n, "text": random.Random(n).randbytes(5 * MIB)} for n in range(9)]
@@ -1149,6 +1169,7 @@ def test_F01_a_long_insertion_whose_leader_is_killed_between_its_parts_happens_o
     in_time(stored < 100_000, "the insertion was over before the kill")
 
 
+@pytest.mark.long
 def test_F01_bulk_writes_that_share_entries_happen_once_though_their_leader_is_killed(beside, db):
     writers, count = 4, size(20_000, 50_000)
     fill(db.documents, count)
@@ -1169,6 +1190,7 @@ def test_F01_bulk_writes_that_share_entries_happen_once_though_their_leader_is_k
     beside.cluster.wait_for_leaders()
 
 
+@pytest.mark.long
 def test_F01_a_bulk_write_whose_leader_is_killed_happens_once(beside, db):
     """The last one here: leaders change."""
     count = size(40_000, 100_000)

@@ -3,9 +3,12 @@
 import pathlib
 import shutil
 
+import pytest
 from closed import running
 from conftest import Cluster, raw_command
 from test_membership import log_of, node_command, settle, wait_until
+
+pytestmark = pytest.mark.long
 
 
 def test_A32_an_older_copy_is_turned_away_by_a_peer_that_has_restarted_since():

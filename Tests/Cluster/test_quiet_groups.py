@@ -11,6 +11,8 @@ from pymongo import WriteConcern
 from pymongo.errors import PyMongoError
 from timing import in_time
 
+pytestmark = pytest.mark.long
+
 GROUPS = 200
 # Of a processor. The slowest that was tried needed 5 at times, for nodes with assertions.
 IDLE_PERCENT = 10

@@ -198,6 +198,7 @@ def test_A53_A32_founders_with_empty_folders_do_not_found_the_cluster_anew(lost)
         load.wait(200)
 
 
+@pytest.mark.long
 def test_E17_one_peer_that_is_mistaken_ends_no_node_and_two_that_agree_do(lost):
     cluster = lost
     load = fill(cluster)
@@ -221,6 +222,7 @@ def test_E17_one_peer_that_is_mistaken_ends_no_node_and_two_that_agree_do(lost):
     assert "a second peer says" in cluster.run("logs", 3)
 
 
+@pytest.mark.long
 def test_A53_a_recovery_from_another_folder_or_of_a_whole_cluster_says_what_is_wrong(lost):
     cluster = lost
     fill(cluster)

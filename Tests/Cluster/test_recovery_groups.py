@@ -2,6 +2,7 @@
 
 import subprocess
 
+import pytest
 from closed import running
 from conftest import Cluster
 from test_disks import data, wait
@@ -50,6 +51,7 @@ def wait_until_each_votes_in_all_groups(cluster, nodes):
         [replica["voters"] for replica in cluster.status(number).values()] == 7 * [nodes] for number in nodes))
 
 
+@pytest.mark.long
 def test_A53_three_of_five_keep_every_group_that_one_of_them_has(tmp_path):
     reports, survivors = ("--survivors", tmp_path / "reports"), [3, 4, 5]
     with running(Cluster(5)) as cluster:
@@ -103,6 +105,7 @@ def test_A53_three_of_five_keep_every_group_that_one_of_them_has(tmp_path):
         wait("a lost node is turned away", lambda: "was recovered without it" in cluster.run("logs", 1))
 
 
+@pytest.mark.long
 def test_A53_of_two_copies_the_one_that_goes_further_counts_and_the_other_follows(tmp_path):
     reports, survivors = ("--survivors", tmp_path / "reports"), [4, 5]
     with running(Cluster(5, {"CAIRN_CLUSTER_REPLICAS": "5"})) as cluster:

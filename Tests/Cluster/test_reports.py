@@ -42,6 +42,7 @@ def connection(alone):
         yield connection
 
 
+@pytest.mark.long
 def test_F05_top_finds_what_exists_among_thousands_of_names(alone, connection):
     # More than a node tells apart, and the last of them exist.
     names = [f"collection{number}" for number in range(10_100)]
@@ -151,6 +152,7 @@ def piped(tmp_path):
             release(port)
 
 
+@pytest.mark.long
 def test_F07_a_log_that_nobody_reads_loses_lines_and_holds_nobody(piped):
     node, port = piped
     with MongoClient("127.0.0.1", port, socketTimeoutMS=10_000, retryReads=False) as client:

@@ -104,6 +104,7 @@ def test_a_single_node_starts_weaker_only_after_a_command_and_closes_again():
         assert is_refused()
 
 
+@pytest.mark.long
 def test_a_node_that_was_away_while_the_cluster_closed_serves_no_stranger():
     with running(Closed(CAIRN_SECURITY_USERS="allow")) as cluster:
         owner = cluster.address_for("owner")

@@ -166,6 +166,7 @@ def test_inspect_reads_a_running_node_and_a_stopped_one(cluster):
     assert run(executable(cluster), "inspect", "/etc/hostname").returncode != 0
 
 
+@pytest.mark.long
 def test_the_demonstration_ends_with_every_answer_equal_to_pandas(cluster):
     done = subprocess.run(
         [str(ROOT / "scripts/demo"), "--rows", "30000"], env=cluster.environment, text=True, stdout=subprocess.PIPE,

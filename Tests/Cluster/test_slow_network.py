@@ -11,6 +11,8 @@ from conftest import AS_INSTALLED, Cluster
 from test_much_to_do import NEARLY_16_MIB, Beside
 from timing import in_time
 
+pytestmark = pytest.mark.long
+
 # The largest document takes 1.3 s to reach both followers.
 THROTTLE = "ip link set lo up && tc qdisc add dev lo root tbf rate 200mbit burst 256k latency 50ms"
 

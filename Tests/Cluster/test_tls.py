@@ -546,6 +546,7 @@ def test_E14_nodes_know_each_other_by_a_shared_key(tmp_path):
             cluster.node(3).hill.stones.find_one(max_time_ms=1000)
 
 
+@pytest.mark.long
 def test_an_open_cluster_gets_tls_node_by_node_while_a_client_writes(certificates):
     with running(Cluster(3)) as cluster:
         written, failures, wanted = [], [], {}

@@ -248,6 +248,7 @@ def damaged(whole, draw):
     return content
 
 
+@pytest.mark.long
 def test_E25_damaged_handshakes_on_any_port_neither_end_the_node_nor_log_in(tmp_path):
     seed = int(os.environ.get("CAIRN_SEED") or random.randrange(1 << 32))
     draw, hello = random.Random(seed), tls_hello()
