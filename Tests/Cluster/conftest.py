@@ -64,7 +64,10 @@ def worked_milliseconds(line):
     return int(re.search(r"worked=(\d+)", line)[1])
 
 
-# Collections begin whole in one group, for programs that are tested as their users run them.
+# A collection begins whole in one group, as users have it. In a file that is marked `sharded`, and in all files with
+# CAIRN_SHARDED=1, it is sharded from its first document on, so that every group has a part in each test.
+SHARDED = {"CAIRN_CLUSTER_SPREAD_AT_BYTES": "0"}
+# For a cluster that keeps the default even then.
 AS_INSTALLED = {"CAIRN_CLUSTER_SPREAD_AT_BYTES": str(512 << 20)}
 
 
@@ -72,6 +75,7 @@ class Cluster:
     """A cluster of its own, driven through scripts/cluster as a user would."""
 
     all = weakref.WeakSet()
+    is_sharded = False
 
     def __init__(self, nodes=3, environment=None):
         Cluster.all.add(self)
@@ -82,8 +86,7 @@ class Cluster:
         self.size = nodes
         self.environment = {
             "CAIRN_BINARY": str(ROOT / ".build/release/cairn"), **os.environ, "CAIRN_DIR": self.directory, "CAIRN_BASE_PORT": str(self.base),
-            # All groups have a part in each test; those of users' programs leave it as it is.
-            "CAIRN_CLUSTER_SPREAD_AT_BYTES": "0", "CAIRN_TEST_COMMANDS": "1", **(environment or {}),
+            "CAIRN_TEST_COMMANDS": "1", **(SHARDED if Cluster.is_sharded else {}), **(environment or {}),
         }
         self.clients = []
 
@@ -225,6 +228,11 @@ class Cluster:
         release(self.base)
 
 
+@pytest.fixture(scope="module", autouse=True)
+def sharded_where_asked(request):
+    Cluster.is_sharded = bool(request.node.get_closest_marker("sharded")) or os.environ.get("CAIRN_SHARDED") == "1"
+
+
 @pytest.fixture(scope="module")
 def shared_cluster():
     """One for the tests of a file. Which files a process runs before it is a matter of chance, and what they leave,
@@ -274,6 +282,7 @@ def pytest_configure(config):
     config.pluginmanager.register(timing)
     config.pluginmanager.register(node_logs)
     config.addinivalue_line("markers", "long: takes too long for the gate, and runs in `scripts/test long`")
+    config.addinivalue_line("markers", "sharded: of a whole file, whose clusters shard every collection at once")
     config.addinivalue_line("markers", "largest_documents: writes documents of 8 to 16 MiB, which may hold a loop")
 
 

@@ -183,6 +183,7 @@ def test_union_with_is_as_long_as_it_is(db):
 
 
 def test_windows_over_documents_of_all_groups(db):
+    db.create_collection("s", placement="spread")
     db.s.insert_many([{"_id": i, "p": i % 3, "x": i, "v": 1} for i in range(900)])
     stage = {
         "partitionBy": "$p",
@@ -247,6 +248,7 @@ def test_buckets_on_preferred_numbers(db):
 
 
 def test_collection_statistics_as_a_stage(db):
+    db.create_collection("s", placement="spread")
     db.s.insert_many([{"_id": i} for i in range(100)])
     stages = [{"$collStats": {"count": {}, "storageStats": {}}}]
     shards = list(db.s.aggregate(stages))

@@ -12,6 +12,8 @@ from pymongo.collation import Collation
 from pymongo.errors import ClientBulkWriteException, PyMongoError
 from test_indexes import code
 
+pytestmark = pytest.mark.sharded
+
 
 @pytest.fixture
 def other(shared_client, db):

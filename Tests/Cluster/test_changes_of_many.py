@@ -8,6 +8,8 @@ from conftest import size
 from pymongo.errors import PyMongoError
 from timing import in_time
 
+pytestmark = pytest.mark.sharded
+
 COUNT = size(75_000, 150_000)
 
 

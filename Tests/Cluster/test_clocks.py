@@ -16,7 +16,7 @@ from faults.shim import Suspension, build
 from faults.wire import Connection
 from timing import Late
 
-pytestmark = pytest.mark.skipif(not shutil.which("cc"), reason="no C compiler is installed")
+pytestmark = [pytest.mark.skipif(not shutil.which("cc"), reason="no C compiler is installed"), pytest.mark.sharded]
 REGISTERS = 40
 
 

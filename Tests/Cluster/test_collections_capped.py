@@ -192,6 +192,7 @@ def test_convert_to_capped(cluster, db):
 
 
 def test_no_write_is_lost_in_a_conversion(cluster, db):
+    db.create_collection("plain", placement="spread")
     db.plain.insert_many([{"_id": i} for i in range(3000)])
     stopped, acknowledged = threading.Event(), []
 

@@ -10,6 +10,8 @@ import pytest
 from pymongo.errors import OperationFailure, PyMongoError
 from timing import Late, in_time
 
+pytestmark = pytest.mark.sharded
+
 # Enough that each of the operations below takes some ten seconds.
 COUNT = 60_000
 # Where there are processors to spare it is some ten milliseconds; the tests may run beside fifteen compilers.

@@ -4,6 +4,8 @@
 import pytest
 from pymongo.errors import OperationFailure
 
+pytestmark = pytest.mark.sharded
+
 
 def code(call):
     with pytest.raises(OperationFailure) as caught:

@@ -11,6 +11,8 @@ from pymongo.errors import OperationFailure, PyMongoError
 from test_membership import wait_until
 from timing import in_time
 
+pytestmark = pytest.mark.sharded
+
 EMPTY = Timestamp(0, 0)
 
 

@@ -11,6 +11,8 @@ from conftest import Cluster, raw_command
 from pymongo.errors import OperationFailure, PyMongoError, WriteError
 from timing import Late
 
+pytestmark = pytest.mark.sharded
+
 MIB = 1 << 20
 
 

@@ -36,6 +36,7 @@ def test_insert_many_is_found_by_id_by_filter_and_by_all(db):
 
 
 def test_filters_sorts_skips_limits_and_projections(db):
+    db.create_collection("stones", placement="spread")
     db.stones.insert_many([{"_id": i, "a": i % 7, "b": {"c": i}, "tags": ["x", str(i % 3)]} for i in range(200)])
     found = db.stones.find({"a": {"$gte": 5}, "tags": "1"}, {"b.c": 1, "_id": 0}).sort([("a", DESCENDING), ("b.c", ASCENDING)])
     expected = sorted((i for i in range(200) if i % 7 >= 5 and i % 3 == 1), key=lambda i: (-(i % 7), i))
@@ -72,6 +73,7 @@ def test_deletes_remove_what_they_say(db):
 
 
 def test_find_and_modify_returns_before_or_after(db):
+    db.create_collection("stones", placement="spread")
     db.stones.insert_many([{"_id": i, "rank": 10 - i} for i in range(10)])
     assert db.stones.find_one_and_update({"_id": 4}, {"$inc": {"rank": 1}}) == {"_id": 4, "rank": 6}
     assert db.stones.find_one_and_update({"_id": 4}, {"$inc": {"rank": 1}}, return_document=ReturnDocument.AFTER)["rank"] == 8
@@ -92,6 +94,7 @@ def test_a_taken_id_is_a_duplicate_key(db):
 
 
 def test_an_ordered_batch_stops_at_its_first_error_and_an_unordered_one_goes_on(db):
+    db.create_collection("stones", placement="spread")
     db.stones.insert_one({"_id": 50})
     with pytest.raises(BulkWriteError) as error:
         db.stones.insert_many([{"_id": i} for i in range(100)])
@@ -160,6 +163,7 @@ def test_a_unique_index_comes_to_an_empty_collection(db):
 
 
 def test_a_cursor_of_ten_thousand_documents_returns_each_once(db):
+    db.create_collection("stones", placement="spread")
     db.stones.insert_many([{"_id": i, "text": "x" * 100} for i in range(10_000)])
     assert sorted(d["_id"] for d in db.stones.find({}, batch_size=100)) == list(range(10_000))
     ordered = [d["_id"] for d in db.stones.find({}, batch_size=333).sort("_id", -1)]
@@ -167,6 +171,7 @@ def test_a_cursor_of_ten_thousand_documents_returns_each_once(db):
 
 
 def test_an_open_cursor_sees_the_moment_at_which_it_was_opened(db):
+    db.create_collection("stones", placement="spread")
     db.stones.insert_many([{"_id": i} for i in range(3000)])
     cursor = db.stones.find({}, batch_size=50)
     first = next(cursor)
@@ -189,6 +194,8 @@ def test_killed_and_unknown_cursors_are_not_found(cluster, db):
 
 
 def test_aggregations_over_all_groups(db):
+    db.create_collection("stones", placement="spread")
+    db.create_collection("kinds", placement="spread")
     db.stones.insert_many([{"_id": i, "kind": i % 4, "weight": i, "parts": [i, i + 1]} for i in range(1000)])
     db.kinds.insert_many([{"_id": k, "name": f"kind {k}"} for k in range(4)])
     groups = list(db.stones.aggregate([
@@ -249,6 +256,7 @@ def test_mistakes_get_mongodb_codes(db):
 
 def test_a_retried_write_is_applied_once(cluster, db):
     """The same lsid and txnNumber, sent again and through another node, answers the same and changes nothing."""
+    db.create_collection("counters", placement="spread")
     db.counters.insert_one({"_id": "c", "n": 0})
     session = {"id": bson.Binary(os.urandom(16), 4)}
 
@@ -322,6 +330,7 @@ def test_scans_from_many_clients_at_once_all_end(shared_cluster):
     """Answers that come while a router is about to wait for them wake it all the same."""
     collection = shared_cluster.client().scans.many
     collection.drop()
+    collection.database.create_collection("many", placement="spread")
     collection.insert_many([{"_id": number, "text": "x" * 300} for number in range(6000)])
     counts, errors = [], []
 
@@ -396,6 +405,7 @@ def test_mistakes_are_told_also_where_there_is_no_collection(db):
 
 
 def test_one_document_is_the_first_by_its_id(db):
+    db.create_collection("stones", placement="spread")
     db.stones.insert_many([{"_id": number, "a": 1} for number in range(40)])
     db.stones.update_one({"a": 1}, {"$set": {"a": 2}})
     assert db.stones.find_one_and_update({"a": 1}, {"$set": {"a": 2}})["_id"] == 1
@@ -404,6 +414,7 @@ def test_one_document_is_the_first_by_its_id(db):
 
 
 def test_an_upsert_comes_behind_what_its_client_inserted(db):
+    db.create_collection("stones", placement="spread")
     first = [db.stones.insert_one({"a": number}).inserted_id for number in range(5)]
     last = db.stones.update_one({"a": 9}, {"$set": {"b": 1}}, upsert=True).upserted_id
     assert [stone["_id"] for stone in db.stones.find()] == [*first, last]
@@ -423,6 +434,7 @@ def test_an_id_that_looks_like_operators_is_refused(db, key):
 
 
 def test_pipelines_without_an_id_in_their_results_come_in_its_order(db):
+    db.create_collection("stones", placement="spread")
     db.stones.insert_many([{"_id": number, "a": number, "b": "x" * 100} for number in range(500)])
     for pipeline in (
         [{"$project": {"_id": 0, "a": 1}}], [{"$replaceWith": {"a": "$a"}}], [{"$limit": 300}, {"$project": {"_id": 0, "a": 1}}],

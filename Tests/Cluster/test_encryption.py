@@ -18,6 +18,8 @@ from conftest import AS_INSTALLED, Cluster
 from test_faults import Load
 from test_tls import Certificates, cairn
 
+pytestmark = pytest.mark.sharded
+
 # Of the kernel; Python 3.11 has no names for them.
 CLONE_NEWNET, ETH_P_IP, SO_RCVBUFFORCE = 0x40000000, 0x0800, 33
 

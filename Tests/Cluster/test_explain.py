@@ -2,6 +2,8 @@
 
 import pytest
 
+pytestmark = pytest.mark.sharded
+
 
 @pytest.fixture
 def stones(db):

@@ -6,6 +6,8 @@ import pytest
 from bson import Binary, Decimal128, Int64, Timestamp
 from conftest import raw_command
 
+pytestmark = pytest.mark.sharded
+
 NUMBERS = [
     -1,
     0,

@@ -17,6 +17,8 @@ from test_faults import Load
 from test_membership import wait_until
 from timing import in_time
 
+pytestmark = pytest.mark.sharded
+
 
 def move_leader(cluster, group, node, check=True):
     done = subprocess.run(

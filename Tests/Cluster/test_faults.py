@@ -12,6 +12,8 @@ from pymongo.read_preferences import ReadPreference
 from test_connections import Connection
 from timing import Late, in_time
 
+pytestmark = pytest.mark.sharded
+
 
 class Load:
     """Writers that go on until told to stop, and remember what was acknowledged."""

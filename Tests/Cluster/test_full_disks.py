@@ -11,6 +11,8 @@ from conftest import FULL, ROOT, Cluster
 from pymongo.errors import OperationFailure
 from test_disks import MIB, data, wait
 
+pytestmark = pytest.mark.sharded
+
 
 def readiness(cluster, number):
     """The status and the text of `/readyz`."""

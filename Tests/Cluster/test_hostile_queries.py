@@ -20,6 +20,8 @@ from conftest import Cluster, size
 from test_connections import Connection, message
 from timing import in_time
 
+pytestmark = pytest.mark.sharded
+
 # What another client may wait at most for a read or a write of one document, in milliseconds; a machine that is busy with
 # other things may set more.
 STALL_MS = int(os.environ.get("CAIRN_STALL_MS", "1500"))

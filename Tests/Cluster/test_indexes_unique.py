@@ -8,6 +8,8 @@ import pytest
 from pymongo.errors import DuplicateKeyError, PyMongoError
 from timing import in_time
 
+pytestmark = pytest.mark.sharded
+
 CONVERSIONS = {
     "createIndexes": lambda db: db.command(
         {"createIndexes": "users", "indexes": [{"key": {"mail": 1}, "name": "mail_1", "unique": True}]}),

@@ -11,6 +11,8 @@ import pytest
 from conftest import FULL, Cluster, raw_command
 from pymongo.errors import OperationFailure
 
+pytestmark = pytest.mark.sharded
+
 CASES = inflation.cases()
 # Each of these stands for a way in which a loop can be held.
 ALWAYS = [

@@ -7,6 +7,7 @@ from test_indexes import code
 
 @pytest.fixture
 def stones(db):
+    db.create_collection("stones", placement="spread")
     db.stones.insert_many([{"_id": i, "a": i} for i in range(20)])
     return db.stones
 

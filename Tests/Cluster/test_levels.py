@@ -11,6 +11,8 @@ from conftest import Cluster, raw_command
 from pymongo.errors import OperationFailure
 from timing import in_time
 
+pytestmark = pytest.mark.sharded
+
 
 def wait_until(condition, seconds=30):
     deadline = time.monotonic() + seconds

@@ -9,6 +9,8 @@ from bson import Binary, Int64
 from conftest import Cluster, raw_command
 from test_levels import level, restart, wait_until
 
+pytestmark = pytest.mark.sharded
+
 # Three parts, and a statement of the fourth.
 COUNT = 15_001
 

@@ -15,6 +15,8 @@ from conftest import AS_INSTALLED, Cluster
 from test_connections import MORE_TO_COME, Connection, any_message, compressed, message
 from timing import in_time
 
+pytestmark = pytest.mark.sharded
+
 MIB = 1 << 20
 ROOM = 16 * MIB
 # Two of them do not fit.

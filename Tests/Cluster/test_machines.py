@@ -12,6 +12,8 @@ from conftest import ROOT, Cluster, free_base_port
 from pymongo import MongoClient
 from test_released import RELEASED, Alone, unpack
 
+pytestmark = pytest.mark.sharded
+
 CAIRN = os.environ.get("CAIRN_BINARY", str(ROOT / ".build/release/cairn"))
 THREE_NODES = (ROOT / "cluster-configs/local-3/cluster.yaml").read_text()
 

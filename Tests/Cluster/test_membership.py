@@ -18,6 +18,8 @@ from pymongo import MongoClient
 from test_faults import Load
 from timing import in_time
 
+pytestmark = pytest.mark.sharded
+
 
 class Joined:
     """A node that joins a running cluster, with nothing but a peer's address."""

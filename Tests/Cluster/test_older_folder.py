@@ -8,7 +8,7 @@ from closed import running
 from conftest import Cluster, raw_command
 from test_membership import log_of, node_command, settle, wait_until
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.sharded]
 
 
 def test_A32_an_older_copy_is_turned_away_by_a_peer_that_has_restarted_since():

@@ -11,7 +11,7 @@ from pymongo import WriteConcern
 from pymongo.errors import PyMongoError
 from timing import in_time
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.sharded]
 
 GROUPS = 200
 # Of a processor. The slowest that was tried needed 5 at times, for nodes with assertions.

@@ -17,6 +17,8 @@ from pymongo.errors import PyMongoError
 from test_faults import Load
 from test_membership import wait_until
 
+pytestmark = pytest.mark.sharded
+
 
 class Recovered(Cluster):
     """Three nodes of which the third survives, and what is done about it."""

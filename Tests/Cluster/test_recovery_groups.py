@@ -8,6 +8,8 @@ from conftest import Cluster
 from test_disks import data, wait
 from test_full_disks import readiness
 
+pytestmark = pytest.mark.sharded
+
 ACCOUNTS = 600
 # What a replica leaves behind that had gone further than any log of these tests.
 PROMISE = "term 90 vote 0\nlast 90/9000\n"

@@ -25,6 +25,8 @@ from timing import in_time
 from bare_client import Connection
 from ports import free_base_port, release
 
+pytestmark = pytest.mark.sharded
+
 
 @pytest.fixture(scope="module")
 def alone():

@@ -11,6 +11,8 @@ from closed import PASSWORD, Closed, code, running
 from raw_bson import RawConnection
 from timing import in_time
 
+pytestmark = pytest.mark.sharded
+
 
 @pytest.fixture(scope="module")
 def closed():

@@ -1,11 +1,14 @@
 """What must hold when every disk is slow, as when nodes share one that somebody else keeps busy."""
 
+import pytest
 from conftest import Cluster
 from timing import in_time
 
 # isort: split
 # conftest has put scripts/lib on the path.
 from faults.shim import CONTROL, build
+
+pytestmark = pytest.mark.sharded
 
 # Two of them outlast the longest election timeout, and one is far from a log that hangs.
 SYNC_MILLISECONDS = 600

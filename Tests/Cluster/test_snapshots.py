@@ -6,6 +6,8 @@ import pytest
 from bson import Timestamp
 from pymongo.errors import OperationFailure
 
+pytestmark = pytest.mark.sharded
+
 
 def at(moment):
     return {"readConcern": {"level": "snapshot", "atClusterTime": moment}}

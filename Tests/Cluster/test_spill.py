@@ -6,6 +6,8 @@ import time
 import pytest
 from pymongo.errors import OperationFailure
 
+pytestmark = pytest.mark.sharded
+
 NO_DISK_USE = 292
 
 

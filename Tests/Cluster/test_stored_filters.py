@@ -8,6 +8,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from pymongo.errors import WriteError
 
+pytestmark = pytest.mark.sharded
+
 MANY = {"$or": [{"a": n, "b": {"$gt": 0}} for n in range(60_000)]}
 NUMBERS = {"$range": [{"$strLenCP": "$ns"}, 10_000]}
 COSTLY = {"$expr": {"$map": {"input": NUMBERS, "in": {"$sum": NUMBERS}}}}

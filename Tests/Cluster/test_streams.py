@@ -14,6 +14,8 @@ from pymongo.collation import Collation
 from pymongo.errors import OperationFailure
 from timing import in_time
 
+pytestmark = pytest.mark.sharded
+
 IMAGES = {"changeStreamPreAndPostImages": {"enabled": True}}
 HISTORY_LOST = 286
 

@@ -15,6 +15,8 @@ from pymongo.errors import DuplicateKeyError, OperationFailure, PyMongoError
 from pymongo.read_concern import ReadConcern
 from timing import in_time, timeout_is_a_bound
 
+pytestmark = pytest.mark.sharded
+
 TRANSIENT = "TransientTransactionError"
 
 

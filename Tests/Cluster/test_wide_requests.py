@@ -9,6 +9,8 @@ import re
 import pytest
 from pymongo.errors import ExecutionTimeout, OperationFailure
 
+pytestmark = pytest.mark.sharded
+
 LONG = [n * 7_919 % 80_021 for n in range(80_021)]
 WIDE = {f"f{n}": n for n in range(80_000)}
 
