@@ -194,7 +194,7 @@ public final class Node: Service {
 
 extension NodeLoop {
     func groupStatuses() -> [ReplicaStatus] {
-        replicas.groups.keys.compactMap { host?.status(of: $0) }
+        replicas.table.groups.keys.compactMap { host?.status(of: $0) }
     }
 
     /// How much room the disk has, by this loop's last reading; nil on a router, which has none.

@@ -135,3 +135,9 @@ public final class RouterNode: Service {
         for loop in loops { await loop.adopt(layout) }
     }
 }
+
+extension NodeLoop {
+    fileprivate var level: Level { router?.level ?? .first }
+
+    fileprivate func adopt(_ level: Level) { router?.level = level }
+}

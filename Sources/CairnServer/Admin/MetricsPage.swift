@@ -118,9 +118,11 @@ extension Node {
 }
 
 extension NodeLoop {
-    fileprivate func replacedBytes() -> UInt64 { replicas.groupsInOrder.reduce(0) { $0 + $1.database.replacedBytes } }
+    fileprivate func replacedBytes() -> UInt64 {
+        replicas.table.groupsInOrder.reduce(0) { $0 + $1.database.replacedBytes }
+    }
 
     fileprivate func engineStatistics() -> [(group: GroupID, statistics: EngineStatistics)] {
-        replicas.groups.map { ($0.key, $0.value.database.engine.statistics) }
+        replicas.table.groups.map { ($0.key, $0.value.database.engine.statistics) }
     }
 }

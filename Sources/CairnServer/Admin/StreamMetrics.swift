@@ -15,7 +15,7 @@ struct StreamMetrics: Sendable {
         let counts = loop.router?.streamCounts ?? (open: 0, lagMilliseconds: 0)
         open += counts.open
         lagMilliseconds = max(lagMilliseconds, counts.lagMilliseconds)
-        logs += loop.replicas.groupsInOrder.filter(\.database.hasChangeLog).map {
+        logs += loop.replicas.table.groupsInOrder.filter(\.database.hasChangeLog).map {
             ($0.group, $0.database.changeLogBytes, $0.database.recordingCount, $0.oldestChange)
         }
     }

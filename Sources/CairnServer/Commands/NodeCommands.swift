@@ -182,7 +182,7 @@ extension NodeLoop {
             throw QueryError(.illegalOperation, "a router has no nodes: ask one of the cluster's nodes")
         }
         let layout = try await change(router, clock.nanoseconds + 10_000_000_000)
-        siblings[0].onLoop { $0.adoptEverywhere(layout) }
+        siblings[0].onLoop { $0.platform?.publish(layout) }
         return layout
     }
 }

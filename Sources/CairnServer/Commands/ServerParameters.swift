@@ -159,7 +159,11 @@ enum ServerParameters {
 extension NodeLoop {
     fileprivate func setExpirySleep(seconds: Int) {
         expirySleepSeconds = seconds
-        for group in replicas.groupsInOrder { group.setExpirySleep(seconds: seconds) }
+        for group in replicas.table.groupsInOrder { group.setExpirySleep(seconds: seconds) }
+    }
+
+    fileprivate func setTransactionLifetime(seconds: Int64) {
+        router?.setTransactionLifetime(nanoseconds: UInt64(seconds) * 1_000_000_000)
     }
 
     fileprivate var cursorTimeoutMilliseconds: Int64 {

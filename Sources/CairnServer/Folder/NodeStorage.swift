@@ -32,7 +32,7 @@ final class NodeStorage: Sendable {
     let acquaintances: PeerAcquaintances
     /// Nil where data is in the clear.
     let dataKeys: DataKeyUpkeep?
-    private let folders: ReplicaFolders
+    let folders: ReplicaFolders
     private let lock: any FileLock
     private let headroom: Headroom
     private let log: SharedLog
@@ -220,17 +220,12 @@ final class NodeStorage: Sendable {
         var directories: [String] = []
         for description in layout.groups where try !folders.rejoins(description.id) {
             let isFounder = layout.version == 0 && description.voters.contains(configuration.node)
-            if try isFounder || hasReplica(of: description.id) { directories.append(folders.path(of: description.id)) }
+            guard try isFounder || folders.hasReplica(of: description.id) else { continue }
+            directories.append(folders.path(of: description.id))
         }
         try fileSystem.createDirectory(folders.directory)
         await prepared.prepare(directories, in: fileSystem, open: openEngine)
     }
-
-    /// Whether the folder holds a replica of the group.
-    func hasReplica(of group: GroupID) throws -> Bool { try folders.hasReplica(of: group) }
-
-    /// Deletes the files of a replica, which must be closed, and which the log has forgotten.
-    func removeReplica(of group: GroupID) throws { try folders.remove(group) }
 
     // MARK: Layout
 

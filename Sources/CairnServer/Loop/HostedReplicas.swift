@@ -1,3 +1,4 @@
+import CairnControl
 import CairnDatabase
 import CairnRaft
 import CairnReplica
@@ -14,11 +15,7 @@ import NIOCore
 final class HostedReplicas {
     /// Nil on a router, and once the replicas are closed.
     var host: GroupHost?
-    var jointReader: JointReader?
-    private(set) var groups: [GroupID: DataGroup] = [:]
-    private(set) var groupsInOrder: [DataGroup] = []
-    /// Replicas that left, whose files go as soon as the log has forgotten them.
-    var retired: [DataGroup] = []
+    let table = ReplicaTable()
     /// Whom the replicas on the node's other loops follow.
     var leadersOfSiblings: [GroupID: NodeID] = [:]
     /// Of what the groups do in the background.
@@ -28,7 +25,6 @@ final class HostedReplicas {
     private let eventLoop: any EventLoop
     private let clock: LoopClock
     private let logger: Logger
-    private let busyGroups = BusyGroups()
     private var flushScheduled = false
     private var goesOnAfterOthers = false
     private var isFlushing = false
@@ -44,43 +40,16 @@ final class HostedReplicas {
 
     // MARK: - Life
 
-    /// Takes in a replica that the host has.
-    func add(_ replica: DataGroup) {
-        groups[replica.group] = replica
-        groupsInOrder.insert(
-            replica, at: groupsInOrder.firstIndex { $0.group > replica.group } ?? groupsInOrder.endIndex)
-    }
-
-    /// Puts aside a replica that the host has given up.
-    func retire(_ group: GroupID) {
-        guard let replica = groups.removeValue(forKey: group) else { return }
-        groupsInOrder.removeAll { $0 === replica }
-        // Closing the tablet would write what it has in memory while the loop waits.
-        replica.advanceDurability()
-        replica.dismissAll()
-        retired.append(replica)
-        setNeedsFlush()
-    }
-
-    func everySecond() {
-        for group in groupsInOrder {
-            group.tick()
-            if !group.isIdle { busyGroups.list(group) }
-        }
-    }
-
     /// Closes the tablets; nothing may use them afterwards.
     func close() {
-        for group in groupsInOrder {
+        for group in table.groupsInOrder {
             do { try group.close() } catch {
                 logger.error(
                     "a tablet did not close cleanly; its log is replayed at the next start",
                     metadata: ["group": "\(group.group.rawValue)", "reason": "\(error)"])
             }
         }
-        groupsInOrder = []
-        busyGroups.removeAll()
-        groups = [:]
+        table.removeAll()
         host = nil
     }
 
@@ -103,29 +72,10 @@ final class HostedReplicas {
     private func start(
         _ request: GroupRequest, in group: GroupID, _ completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
     ) {
-        if !request.groups.isEmpty, let jointReader { return jointReader.execute(request, completion: completion) }
-        guard let replica = groups[group] else {
-            return completion(.failure(.unavailable("group \(group.rawValue) has no replica on this node")))
-        }
-        replica.execute(request, completion: completion)
-        // Most reads are answered by now and leave nothing to do at the end of the turn.
-        if replica.isDone(with: request) { return }
-        busyGroups.list(replica)
-        // Followers and disks can begin with what makes a log entry while the rest of the turn's requests are
-        // evaluated.
-        if replica.hasFullEntry, !isFlushing { flush() } else { setNeedsFlush() }
-    }
-
-    /// What the replicas of some groups on this loop have, in their order, once all have come as far as they are to;
-    /// nil when one has not in time, or is not here.
-    func shares(
-        of wanted: [(group: GroupID, through: Version)], deadline: UInt64, completion: @escaping ([GroupShare]?) -> Void
-    ) {
-        let gathering = Gathering<GroupShare>(count: wanted.count, completion: completion)
-        for (place, (group, version)) in wanted.enumerated() {
-            guard let replica = groups[group] else { return gathering.fail() }
-            replica.share(through: version, deadline: deadline) { gathering.set(place, $0) }
-            if !replica.isIdle { busyGroups.list(replica) }
+        switch table.execute(request, in: group, completion: completion) {
+        case .notNeeded: break
+        case .now where !isFlushing: flush()
+        case .now, .atEndOfIteration: setNeedsFlush()
         }
     }
 
@@ -190,12 +140,11 @@ final class HostedReplicas {
 
     /// - Returns: whether there is more to do.
     private func flushOnce(_ host: GroupHost) -> Bool {
-        busyGroups.flush()
+        table.flushReplicas()
         let began = clock.nanoseconds
-        host.flush()
+        let hasMore = table.flushHost(host)
         clock.note(work: clock.nanoseconds &- began) { "to replicate and apply what was written" }
-        busyGroups.removeIdle()
-        return host.hasMore || busyGroups.needsFlush
+        return hasMore
     }
 
     private func goOnAfterOthers() {

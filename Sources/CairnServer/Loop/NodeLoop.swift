@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnClient
+import CairnControl
 import CairnDatabase
 import CairnFiles
 import CairnQuery
@@ -18,7 +19,7 @@ import Synchronization
 ///
 /// The loop is this actor's executor, so whatever belongs to it is touched by one thread and needs no lock. The
 /// actor itself has what waits in tasks or reaches other loops; its state is in ``ClientSessions`` and
-/// ``HostedReplicas``.
+/// ``HostedReplicas``, and the cluster's policy in a `NodeRuntime`.
 actor NodeLoop: LoopActor {
     nonisolated let eventLoop: any EventLoop
     /// The loop's place among those of the node.
@@ -42,29 +43,15 @@ actor NodeLoop: LoopActor {
     private(set) var router: Router?
     /// `ttlMonitorSleepSecs`.
     var expirySleepSeconds: Int
-    /// When to look next for indexes of other rules; never while one is being rebuilt.
-    var looksForOutdatedAt: UInt64 = 0
     /// What the router may ask this node about itself.
     private var reports: LoopReports?
     private var localReplicas: LoopReplicas?
     private(set) var storage: NodeStorage?
     private(set) var peers: PeerNetwork?
-    private(set) var transport: NodeTransport?
-    /// Whether a replica that belongs here could not be made.
-    var owesReplicas = false
-    var isWatchingLayout = false
-    /// When to look next for collections that have outgrown their groups; never while one is being spread.
-    var looksForOutgrownAt: UInt64 = 0
-    /// How large the collections were that had outgrown their groups when they were last looked for.
-    var outgrownSizes: [CollectionID: UInt64] = [:]
-    /// Since when this node leads the meta group, as far as ``watchLayout()`` has seen.
-    var leadsMetaSince: UInt64?
-    /// When it last looked after the other nodes.
-    var judgedPeersAt: UInt64 = 0
-    /// When to look next through the catalog; never while a look is under way.
-    private var resumesCatalogWorkAt: UInt64 = 0
-    /// See ``runErrandsOfTransactions()``.
-    var groupsOnErrands: Set<GroupID> = []
+    private var transport: NodeTransport?
+    /// Both nil on a router, and once the replicas are closed.
+    private(set) var platform: LoopPlatform?
+    private var runtime: NodeRuntime?
     /// The reads of the users that callers wait for; the first loop does them for all.
     var userReads = UserReads()
     private var userWatch: RepeatedTask?
@@ -123,13 +110,11 @@ actor NodeLoop: LoopActor {
         self.storage = storage
         router?.spill = storage.spill
         self.peers = peers
-        adopt(peers.levels.level)
         let transport = NodeTransport(eventLoop: eventLoop)
         transport.use(peers.hostConnections())
         self.transport = transport
         let host = try storage.makeHost(on: self, transport: transport)
         replicas.host = host
-        host.peersReadPromises = peers.levels.level >= .safeguards
         host.isTurnOver = { [clock] in clock.isTurnOver }
         let logger = shared.logger
         host.onGroupFailure = { error in
@@ -145,11 +130,15 @@ actor NodeLoop: LoopActor {
                 logger.error("the disk is nearly full: deletes are taken, if anything", metadata: metadata)
             }
         }
-        try hostGroups(of: shared.layout)
         if let router {
+            let platform = LoopPlatform(loop: self, storage: storage, peers: peers)
+            self.platform = platform
+            runtime = try NodeRuntime(
+                ControlSettings(shared, loop: index, of: siblings.count), platform: platform, clock: clock,
+                router: router, host: host, replicas: replicas.table, folders: storage.folders)
             let local = LoopReplicas(self)
             localReplicas = local
-            replicas.jointReader = JointReader(
+            replicas.table.jointReader = JointReader(
                 leaders: router, replicas: local, clock: clock, readers: storage.makeReaders(for: self))
         }
         let interval = TimeAmount.milliseconds(Int64(max(shared.configuration.heartbeatMilliseconds / 2, 5)))
@@ -159,14 +148,14 @@ actor NodeLoop: LoopActor {
     }
 
     /// Begins to write what the tablets hold in memory to tables.
-    func requestFlush() { for group in replicas.groupsInOrder { group.advanceDurability() } }
+    func requestFlush() { for group in replicas.table.groupsInOrder { group.advanceDurability() } }
 
     /// The engines of the replicas on this loop.
-    func engines() -> [Engine] { replicas.groupsInOrder.map(\.database.engine) }
+    func engines() -> [Engine] { replicas.table.groupsInOrder.map(\.database.engine) }
 
     /// The engines that have some of a collection, and its number.
     func replicas(of name: String, in database: String) -> [(engine: Engine, collection: CollectionID)] {
-        replicas.groupsInOrder.flatMap { group in
+        replicas.table.groupsInOrder.flatMap { group in
             // One that was replaced has the same name for a while.
             group.database.descriptors.filter { $0.name == name && $0.database == database }
                 .map { (group.database.engine, $0.id) }
@@ -194,6 +183,8 @@ actor NodeLoop: LoopActor {
         // To write their memtables out holds nobody up: no port is open any more.
         clock.turns.onLongTurn = { _, _ in }
         replicas.close()
+        runtime?.stop()
+        (runtime, platform) = (nil, nil)
     }
 
     private func tick() {
@@ -220,17 +211,9 @@ actor NodeLoop: LoopActor {
         replicas.backgroundPace.noteProcessors(wereIdle: hasIdleProcessors, at: clock.nanoseconds)
         storage?.spareProcessors.areThere = replicas.backgroundPace.hasIdleProcessors
         router?.tick()
-        followLevel()
         if index == 0 { peers?.compareClocks() }
         host?.declinesOffices = shared.clock.isSkewed
-        replicas.everySecond()
-        runErrandsOfTransactions()
-        keepReplicas()
-        watchLayout()
-        replicas.setNeedsFlush()
-        resumeCatalogWork()
-        spreadOutgrown()
-        rebuildOutdatedIndexes()
+        runtime?.tick()
         if index == 0 {
             storage?.everySecond()
             freedMemory.everySecond(
@@ -238,15 +221,19 @@ actor NodeLoop: LoopActor {
         }
     }
 
-    private func resumeCatalogWork() {
-        let began = clock.nanoseconds
-        guard replicas.groups[.meta]?.role.isLeader == true, began >= resumesCatalogWorkAt, let router else { return }
-        resumesCatalogWorkAt = .max
-        Task.immediate(executorPreference: tasks) {
-            await router.resumeCatalogWork()
-            // A large catalog that keeps changing is read for a tenth of the time, and at least every ten seconds.
-            resumesCatalogWorkAt = began + min(10 * (clock.nanoseconds - began), 10_000_000_000)
-        }
+    // MARK: The layout
+
+    /// Goes by a newer layout on this loop; the network has it already.
+    func adopt(_ layout: ClusterLayout) {
+        router?.adopt(layout)
+        if let peers { transport?.use(peers.hostConnections()) }
+        runtime?.adopt(layout)
+    }
+
+    /// Has the cluster require the protections that all its nodes have, without waiting for the next second.
+    func settleRequirements() async {
+        guard index == 0 else { return await siblings[0].settleRequirements() }
+        await withTaskExecutorPreference(tasks) { await runtime?.reviewRequirements() }
     }
 
     // MARK: Groups

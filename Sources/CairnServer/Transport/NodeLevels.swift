@@ -50,14 +50,12 @@ final class NodeLevels: Sendable {
         }.mapError { LinkRefusal(reason: $0.reason) }.get()
     }
 
-    /// Raises the level if it may rise, once `remember` has put the new one on the disk.
-    ///
-    /// - Returns: the new level; nil when it stays.
-    func raise(in layout: ClusterLayout, remember: (Level) throws -> Void) rethrows -> Level? {
-        guard let next = state.withLock({ $0.next(in: layout) }) else { return nil }
-        try remember(next)
-        state.withLock { $0.rise(to: next) }
-        current.store(next.rawValue, ordering: .relaxed)
-        return next
+    /// The level and the peers' offers as they are now.
+    var snapshot: ClusterLevel { state.withLock { $0 } }
+
+    /// Works at a higher level, which the disk has already.
+    func rise(to level: Level) {
+        state.withLock { $0.rise(to: level) }
+        current.store(level.rawValue, ordering: .relaxed)
     }
 }

@@ -170,7 +170,7 @@ struct NodeInbox: PeerInbox {
 
     func learn(_ layout: ClusterLayout) throws(LinkRefusal) {
         guard layout.version > shared.layout.version else { return }
-        loops[0].onLoop { $0.adoptEverywhere(layout) }
+        loops[0].onLoop { $0.platform?.publish(layout) }
         // The first loop ends such a node. Until then no other one may store what follows on this connection.
         guard layout.requirements.unmet(by: shared.configuration.protections).isEmpty else {
             throw LinkRefusal(reason: "its layout requires more than this node has")

@@ -3,24 +3,11 @@ import CairnProtocol
 import CairnReplica
 import CairnSharding
 
+// What the status and the metrics say of transactions.
 extension NodeLoop {
-    /// Lends the router to leaders that have transactions to finish or to forget. About once a second.
-    func runErrandsOfTransactions() {
-        guard let router else { return }
-        for replica in replicas.groupsInOrder where !groupsOnErrands.contains(replica.group) {
-            let (group, errands) = (replica.group, replica.errands)
-            guard !errands.isEmpty else { continue }
-            groupsOnErrands.insert(group)
-            Task.immediate(executorPreference: tasks) {
-                await router.run(errands, for: group)
-                groupsOnErrands.remove(group)
-            }
-        }
-    }
-
     /// What the leaders on this loop hold of transactions.
     func heldTransactions() -> [Document] {
-        replicas.groupsInOrder.flatMap { replica in
+        replicas.table.groupsInOrder.flatMap { replica in
             replica.transactions.map { status, waiting in
                 [
                     "group": .int64(Int64(replica.group.rawValue)), "id": .text(status.id.text),
@@ -52,12 +39,4 @@ extension NodeLoop {
     }
 
     private var ownTransactionCounts: TransactionCounts { router?.transactionCounts ?? TransactionCounts() }
-
-    var level: Level { router?.level ?? .first }
-
-    func adopt(_ level: Level) { router?.level = level }
-
-    func setTransactionLifetime(seconds: Int64) {
-        router?.setTransactionLifetime(nanoseconds: UInt64(seconds) * 1_000_000_000)
-    }
 }
