@@ -12,15 +12,30 @@ struct DeliberateDefectsInNodes {
         .applyAgainAfterRestart, .answerBeforeCommit, .repeatRetriedWrite, .keepSessionsInMemory, .leaveOldIndexEntries,
     ]
 
-    /// Stale ones cost minutes. The table that the tests print has the present ones.
-    private static let known: [String: UInt64] = [
-        "voteWithoutPersisting": 13, "acknowledgeUnsyncedAppend": 113, "purgeBeyondDurable": 75, "shareWhileBehind": 3,
-        "skipLogSync": 4, "omitTableFromSnapshot": 6, "readFromFollower": 3, "keepSessionsInMemory": 3,
-    ]
+    /// The seed's own plan, with the faults and settings without which the defect cannot show. A hunt is then short
+    /// whatever history each seed has.
+    private static func plan(_ seed: UInt64, for defect: Defect) -> Plan {
+        var random = SeededGenerator(seed: seed)
+        var plan = Plan(drawnFrom: &random)
+        switch defect {
+        case .voteWithoutPersisting, .acknowledgeUnsyncedAppend, .skipLogSync:
+            // A process ends between a message and the sync that it rests on.
+            (plan.crashes, plan.slowDisks, plan.transfers) = (true, true, true)
+        case .purgeBeyondDurable:
+            // A restarted tablet needs the purged entries.
+            (plan.crashes, plan.smallLogs, plan.tabletsHaveWAL) = (true, true, false)
+        case .giveUpSegmentInUse, .omitTableFromSnapshot: (plan.crashes, plan.smallLogs) = (true, true)
+        case .readFromFollower, .shareWhileBehind: (plan.partitions, plan.pauses, plan.transfers) = (true, true, true)
+        case .applyAgainAfterRestart, .answerBeforeCommit, .repeatRetriedWrite, .keepSessionsInMemory:
+            (plan.crashes, plan.transfers) = (true, true)
+        default: break
+        }
+        return plan
+    }
 
     @Test(arguments: DefectHunt.chosen(from: defects)) func isFound(defect: Defect) {
-        let found = DefectHunt("nodes", seedsMax: 600, known: Self.known).hunt(defect.rawValue) { seed in
-            Simulation(seed: seed, defects: Defects(defect)).run()
+        let found = DefectHunt("nodes", seedsMax: 600).hunt(defect.rawValue) { seed in
+            Simulation(seed: seed, plan: Self.plan(seed, for: defect), defects: Defects(defect)).run()
         }
         #expect(found != nil, "no seed finds \(defect)")
     }

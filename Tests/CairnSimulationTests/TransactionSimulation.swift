@@ -29,9 +29,6 @@ import Testing
     @Test(arguments: Seeds.range(count: 40))
     func C13_C14_C15_C16_C17_C18_C19_transactionsAreIsolatedAndWholeUnderFaults(seed: UInt64) { Self.run(seed) }
 
-    /// A leader with a damaged block that nobody reads fills a new replica.
-    @Test func B28_damageStaysOnItsMachine() { Self.run(131_308_700_072) }
-
     @Test(.enabled(if: ProcessInfo.processInfo.environment["CAIRN_SOAK_MINUTES"] != nil))
     func theyAreForAsLongAsItTakes() throws {
         try SeededRuns("TransactionSimulation", count: 1).forEach { Self.run($0) }

@@ -17,18 +17,6 @@ import Testing
         try Self.run(seed)
     }
 
-    @Test(arguments: [
-        123_858_930_176,  // A leader's damaged table goes into a snapshot.
-        12_390_180_020,  // A leader whose clock is far ahead gets a write from before a spreading again.
-        95_078_830_079,  // A deletion arrives after its repetition has found nothing.
-        117_564_030_044,  // A clock that is ahead expires a session, and a spreading comes before its retry.
-        502_123,  // A candidate wins a term that is over.
-        900_322,  // A drained node's replica names a leader that has left the group.
-    ])
-    func seedsThatHaveFoundFaults(seed: UInt64) throws {
-        try Self.run(seed)
-    }
-
     @Test(arguments: Seeds.range(count: 20))
     func nodesOfTwoLevelsKeepThePromisesAndRiseTogether(seed: UInt64) {
         var random = SeededGenerator(seed: seed)

@@ -15,7 +15,7 @@ extension Simulation {
 
     func checkLiveness() {
         let recovered = workload.probe()
-        let limit = Self.recoveryLimit + (plan.spreads ? Self.abandonmentLimit : 0)
+        let limit = Self.recoveryLimit + (plan.spreads || plan.shardsBySize ? Self.abandonmentLimit : 0)
         guard pump(limit: limit, until: recovered) else {
             return fail("liveness: no write to every group within \(limit) ns after the faults\n\(description)")
         }
@@ -32,7 +32,7 @@ extension Simulation {
     }
 
     /// The newest layout that any node goes by.
-    private var layout: ClusterLayout {
+    var layout: ClusterLayout {
         machines.compactMap { $0.process?.layout }.max { $0.version < $1.version } ?? firstLayout
     }
 

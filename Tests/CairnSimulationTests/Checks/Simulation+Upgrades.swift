@@ -7,7 +7,9 @@ extension Simulation {
         for (place, machine) in machines.enumerated() {
             schedule(after: plan.faultNanoseconds / UInt64(machines.count + 2) * UInt64(place + 1)) { [unowned self] in
                 // The last moment at which this node is old.
-                if highestLevel > .first { fail("the cluster rose while \(machine.id) knew only the first level") }
+                if levels.contains(where: { $0 > plan.firstLevel }) {
+                    fail("the cluster rose while \(machine.id) did not know the new level")
+                }
                 trace("\(machine.id) is upgraded")
                 machine.kill()
                 machine.newestLevel = Level.known.upperBound
@@ -19,11 +21,9 @@ extension Simulation {
     /// The levels of all nodes that run, and of all their replicas.
     private var levels: [Level] {
         machines.compactMap(\.process).flatMap { process in
-            [process.levels?.level ?? .first] + process.groups.values.map(\.database.level)
+            [process.levels.level] + process.groups.values.map(\.database.level)
         }
     }
-
-    private var highestLevel: Level { levels.max() ?? .first }
 
     func checkUpgraded() {
         if !pump(limit: 5_000_000_000, until: { levels.allSatisfy { $0 == Level.known.upperBound } }) {

@@ -25,13 +25,14 @@ final class SimulatedMachine {
     private(set) var isBeyondRepair = false
     private(set) var starts = 0
     /// Of the build that is installed.
-    var newestLevel = Level.first
+    var newestLevel: Level
     var random: SeededGenerator
 
     init(id: NodeID, simulation: Simulation, random: SeededGenerator) {
         self.id = id
         self.simulation = simulation
         self.random = random
+        newestLevel = simulation.plan.firstLevel
         disk = SimulatedFileSystem(seed: self.random.next())
         clock = MachineClock(startingAt: 1_000_000_000 + self.random.next() % 1_000_000_000_000)
     }
@@ -51,7 +52,7 @@ final class SimulatedMachine {
         for _ in 0..<3 {
             starts += 1
             do {
-                let new = try SimulatedProcess(machine: self)
+                let new = SimulatedProcess(machine: self)
                 process = new
                 try new.open()
                 if disk.isPowerOff { throw FileError(.io, .open, path: "", reason: "the power is off") }

@@ -20,6 +20,7 @@ struct Plan {
     // Processes.
     var crashes = false
     var pauses = false
+    /// Whether an operator drains nodes and takes them back, and the controllers declare silent nodes lost.
     var membership = false
     var transfers = false
 
@@ -43,7 +44,9 @@ struct Plan {
     var encrypts = false
     /// Whether collections begin whole in one group and are spread while clients work.
     var spreads = false
-    /// Whether nodes begin at the first level, and are upgraded one by one while the faults last. Not drawn.
+    /// Whether collections begin whole, and the controllers shard each one that has reached a table. Not drawn.
+    var shardsBySize = false
+    /// Whether nodes begin at the level before the newest, and are upgraded while the faults last. Not drawn.
     var upgrades = false
     /// Whether there are clients of transactions too. Not drawn.
     var transactions = false
@@ -56,8 +59,11 @@ struct Plan {
     /// Whether collections are renamed, dropped, changed and replaced beside long writes. Not drawn.
     var rotates = false
 
-    /// The level at which the cluster is from its start; nil where nodes find it.
-    var level: Level? { ships ? .shipments : streams ? .changeStreams : transactions ? .transactions : nil }
+    /// The level of the cluster and of its nodes' build at the start.
+    var firstLevel: Level { Level(rawValue: Level.known.upperBound.rawValue - (upgrades ? 1 : 0)) }
+
+    /// What all nodes have, and the cluster therefore comes to require.
+    var protections: Set<Protection> { encrypts ? [.encryption] : [] }
 
     init() {}
 

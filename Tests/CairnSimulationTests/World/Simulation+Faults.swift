@@ -149,7 +149,7 @@ extension Simulation {
         executor.start { [weak process] in
             guard let deadline = process.map({ $0.clock.nanoseconds + 2_000_000_000 }) else { return }
             guard let layout = try? await router.changeLayout(change, deadline: deadline) else { return }
-            process?.keep(layout)
+            process?.publish(layout)
         }
     }
 

@@ -93,7 +93,7 @@ final class Simulation {
         logOptions.segmentsBeforeCopying = 2
         logOptions.cacheBytesPerGroup = 16 << 10
         routerOptions.commandNanoseconds = 1_500_000_000
-        if plan.spreads { routerOptions.spreadAtBytes = .max }
+        if plan.spreads || plan.shardsBySize { routerOptions.spreadAtBytes = .max }
         databaseOptions.documentsReadAtOnce = 8
         databaseOptions.entriesOfCrowdedValue = 2
         if sendsLargeRequests { databaseOptions.changeCostAtOnce = 60 }
@@ -186,10 +186,12 @@ final class Simulation {
     // MARK: The run
 
     /// Returns what went wrong; nil if all promises were kept.
-    func run() -> String? {
+    ///
+    /// - Parameter scenario: what happens while clients work, in the place of the plan's random faults.
+    func run(scenario: ((Simulation) -> Void)? = nil) -> String? {
         for machine in machines { machine.start() }
         comeUp()
-        if violation == nil { strike() }
+        if violation == nil { strike(scenario) }
         if violation == nil { mend() }
         if violation == nil, plan.upgrades { checkUpgraded() }
         if violation == nil { workload.watchers?.verify() }
@@ -203,10 +205,11 @@ final class Simulation {
         if !pump(limit: 10_000_000_000, until: { workload.isReady }) { fail("liveness: the cluster does not come up") }
     }
 
-    private func strike() {
+    private func strike(_ scenario: ((Simulation) -> Void)?) {
         hasFaults = true
         applyRates()
         workload.begin()
+        if let scenario { return scenario(self) }
         scheduleFault()
         if plan.upgrades { scheduleUpgrades() }
         pump(until: now + plan.faultNanoseconds)
