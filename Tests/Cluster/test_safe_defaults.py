@@ -42,7 +42,8 @@ def refusal(folder, **settings):
 def line(port):
     hosts = {"client": "127.0.0.1", "peer": "127.0.0.1", "http": "127.0.0.1", port: ELSEWHERE}
     base = free_base_port()
-    return "1 " + " ".join(f"{name}={host}:{base + offset}" for (name, host), offset in zip(hosts.items(), (0, 100, 1000)))
+    return "1 " + " ".join(
+        f"{name}={host}:{base + offset}" for (name, host), offset in zip(hosts.items(), (0, 100, 1000)))
 
 
 @pytest.mark.parametrize("port", ["client", "peer", "http", "listen"])
@@ -137,7 +138,8 @@ def test_the_http_port_answers_no_page_of_another_site(plain):
     port = plain.base + 1000
     for path in ("/", "/metrics"):
         for host in (f"127.0.0.1:{port}", f"LOCALHOST:{port}", f"[::1]:{port}"):
-            assert status(plain, "GET", path, Host=host) == status(plain, "GET", path, Host=host, Origin=f"http://{host}") == 200
+            assert status(plain, "GET", path, Host=host) == 200
+            assert status(plain, "GET", path, Host=host, Origin=f"http://{host}") == 200
         for host in (f"other.example:{port}", "127.0.0.1.other.example"):
             assert status(plain, "GET", path, Host=host) == 403
         for origin in ("http://other.example", "null", "http://127.0.0.1:1"):

@@ -14,6 +14,8 @@ from test_clocks import restart
 from test_failover import FAKETIME, move_leader
 from test_membership import wait_until
 
+pytestmark = pytest.mark.sharded
+
 
 def test_C19_a_transaction_sees_what_was_acknowledged_at_another_node_after_leaders_have_moved():
     cluster = Cluster()
@@ -108,7 +110,8 @@ def test_a_cursor_that_joins_sees_one_moment(shared_cluster, db, join, placement
         db[name].insert_many({"_id": n, "round": 0} for n in range(count))
     cursor = db.a.aggregate(JOINS[join], batchSize=10)
     with db.client.start_session() as session:
-        session.with_transaction(lambda s: [db[name].update_many({}, {"$set": {"round": 1}}, session=s) for name in "ab"])
+        session.with_transaction(
+            lambda s: [db[name].update_many({}, {"$set": {"round": 1}}, session=s) for name in "ab"])
     assert [document["round"] for document in cursor] == [0] * count * (2 if join == "unionWith" else 1)
 
 
