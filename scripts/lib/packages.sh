@@ -18,6 +18,7 @@ install_packages() {
     bench-transactions) wanted+=(python3 postgresql etcd-server nghttp2-client) ;;
     bench-instructions) wanted+=(python3 python3-venv binutils valgrind) ;;
     bench-storage) wanted+=(python3 rocksdb-tools) ;;
+    bench-mongodb) wanted+=(python3 python3-venv gcc pkg-config libmongoc-dev) ;;
     hot-functions) wanted+=(python3 linux-perf) ;;
     bench-groups | bench-growth | bench-background | bench-security | bench-streams) wanted+=(python3 python3-venv) ;;
     faults)
