@@ -35,7 +35,7 @@ struct RetryState {
 
     var timeLeft: Duration { deadline - .now }
 
-    /// Waits until the next attempt is due. A task that is cancelled does not wait, and leaves it to that attempt to fail.
+    /// Waits until the next attempt is due. A cancelled task does not wait; the attempt is to notice that and fail.
     ///
     /// - Returns: false if the deadline has passed, so that no attempt is to follow.
     mutating func backOff() async -> Bool {
