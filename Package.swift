@@ -134,6 +134,13 @@ let package = Package(
                 .product(name: "DequeModule", package: "swift-collections"),
             ],
             swiftSettings: swiftSettings),
+        .target(
+            name: "CairnControl",
+            dependencies: [
+                "CairnDatabase", "CairnIdentifiers", "CairnProtocol", "CairnQuery", "CairnReplica", "CairnReplication",
+                "CairnSharding", .product(name: "Logging", package: "swift-log"),
+            ],
+            swiftSettings: swiftSettings),
 
         // The shells: sockets, clocks and threads.
         .target(name: "CairnCertificates", dependencies: ["CCryptoLifetime", "CX509"], swiftSettings: swiftSettings),
@@ -156,7 +163,7 @@ let package = Package(
                 "CairnBSON", "CairnDefects", "CairnWire", "CairnFiles", "CairnStorage", "CairnRaft", "CairnQuery",
                 "CairnDatabase", "CairnProtocol",
                 "CairnReplication", "CairnReplica", "CairnSecurity", "CairnSharding", "CairnClient",
-                "CairnCertificates",
+                "CairnCertificates", "CairnControl", "CairnIdentifiers",
                 .product(name: "Crypto", package: "swift-crypto"),
                 .product(name: "HummingbirdCore", package: "hummingbird"),
                 .product(name: "NIOSSL", package: "swift-nio-ssl"),
@@ -264,11 +271,15 @@ let package = Package(
             ],
             exclude: ["Scripts"], swiftSettings: suiteSettings),
         .testTarget(
+            name: "CairnControlTests",
+            dependencies: ["CairnControl", "CairnIdentifiers", "CairnProtocol", "CairnQuery"],
+            swiftSettings: suiteSettings),
+        .testTarget(
             name: "CairnSimulationTests",
             dependencies: [
                 "CairnBSON", "CairnDatabase", "CairnProtocol", "CairnDefects", "CairnFiles", "CairnQuery", "CairnRaft",
                 "CairnReplication", "CairnReplica", "CairnSharding", "CairnSimulator", "CairnStorage",
-                "CairnTestSupport",
+                "CairnTestSupport", "CairnControl", "CairnIdentifiers", .product(name: "Logging", package: "swift-log"),
             ],
             swiftSettings: suiteSettings),
         .testTarget(

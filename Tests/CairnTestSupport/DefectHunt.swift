@@ -18,20 +18,16 @@ public struct DefectHunt {
 
     private let simulation: String
     private let seedsMax: UInt64
-    private let known: [String: UInt64]
 
-    /// - Parameter known: seeds that found a defect after many others had not. They are tried first; once the code has changed
-    ///   so much that they find nothing, the search is as long as without them.
-    public init(_ simulation: String, seedsMax: UInt64, known: [String: UInt64] = [:]) {
+    public init(_ simulation: String, seedsMax: UInt64) {
         self.simulation = simulation
         self.seedsMax = seedsMax
-        self.known = known
     }
 
     /// Tries one seed after the other until `run` says that something is wrong, and prints a row of the table.
     public func hunt(_ defect: String, run: (_ seed: UInt64) -> String?) -> Catch? {
         let start = ContinuousClock.now
-        for seed in (known[defect].map { [$0] } ?? []) + Array(1...seedsMax) {
+        for seed in 1...seedsMax {
             guard let violation = run(seed) else { continue }
             let verdict = String((violation.split(separator: "\n").first ?? "").prefix(100))
             let found = Catch(seed: seed, duration: ContinuousClock.now - start, verdict: verdict)
