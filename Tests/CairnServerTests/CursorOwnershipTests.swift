@@ -37,16 +37,14 @@ import Testing
         let stream = CursorStream(
             group: router.layout.dataGroups[0], node: NodeID(rawValue: 1), cursor: groupCursor,
             buffer: [["a": 1], ["a": 2]])
-        let cursor = try RouterCursor(
-            id: router.cursors.newID(random: router.random), namespace: "hill.stones", router: router,
-            streams: [stream], executor: nil, database: "hill")
-        router.cursors.insert(cursor)
-        #expect(router.cursors.hasUnclaimed)
-        router.cursors.claim(
-            Router.cursorReply(id: cursor.id, namespace: "hill.stones", batch: [["a": 0]], isFirst: true),
+        let cursor = RouterCursor(router.cursors, namespace: "hill.stones", streams: [stream])
+        router.cursors.table.insert(cursor)
+        #expect(router.cursors.table.hasUnclaimed)
+        router.cursors.table.claim(
+            Reply.cursor(id: cursor.id, namespace: "hill.stones", batch: [["a": 0]], isFirst: true),
             of: ClientCommand(name: "find", database: "hill", body: command),
             now: clock.nanoseconds, wallMilliseconds: clock.wallMilliseconds)
-        #expect(!router.cursors.hasUnclaimed)
+        #expect(!router.cursors.table.hasUnclaimed)
         return cursor.id
     }
 
@@ -55,8 +53,8 @@ import Testing
         let long = try open(["find": "stones", "noCursorTimeout": true])
         clock.nanoseconds += idle + 1
         router.tick()
-        #expect(router.cursors[short] == nil)
-        #expect(router.cursors[long] != nil)
+        #expect(router.cursors.table[short] == nil)
+        #expect(router.cursors.table[long] != nil)
     }
 
     @Test func aCursorLivesForHalfAnHourAfterTheLastUseOfItsSession() throws {
@@ -66,29 +64,29 @@ import Testing
         clock.nanoseconds += 29 * minute
         router.noteUse(ofSession: try #require(session(1)["id"]?.asBinary))
         router.tick()
-        #expect(router.cursors[used] != nil && router.cursors[left] != nil)
+        #expect(router.cursors.table[used] != nil && router.cursors.table[left] != nil)
         clock.nanoseconds += 2 * minute
         router.tick()
-        #expect(router.cursors[used] != nil && router.cursors[left] == nil)
+        #expect(router.cursors.table[used] != nil && router.cursors.table[left] == nil)
         clock.nanoseconds += 29 * minute
         router.tick()
         #expect(router.openCursors == 0)
     }
 
-    @Test func aSessionTakesItsCursorsWithIt() throws {
+    @Test func aSessionTakesItsCursorsWithIt() async throws {
         let first = try open(["find": "stones", "lsid": .document(session(1))])
         let second = try open(["find": "stones", "lsid": .document(session(2))])
         let free = try open(["find": "stones"])
-        router.closeCursors(ofSessions: [try #require(session(1)["id"]?.asBinary)])
-        #expect(router.cursors[first] == nil && router.cursors[second] != nil)
-        router.closeCursors(ofSessions: nil)
-        #expect(router.cursors[second] == nil && router.cursors[free] != nil)
+        await router.closeCursorsInTurns(ofSessions: [try #require(session(1)["id"]?.asBinary)]) { _ in true }
+        #expect(router.cursors.table[first] == nil && router.cursors.table[second] != nil)
+        await router.closeCursorsInTurns(ofSessions: nil) { _ in true }
+        #expect(router.cursors.table[second] == nil && router.cursors.table[free] != nil)
     }
 
-    @Test func manyCursorsEndAtOnceAndTheirGroupsAreToldInTurns() throws {
+    @Test func manyCursorsEndAtOnceAndTheirGroupsAreToldInTurns() async throws {
         for number in 1...100 { _ = try open(["find": "stones", "lsid": .document(session(1))], at: Int64(number)) }
         clock.isTurnOver = true
-        router.closeCursors(ofSessions: nil)
+        await router.closeCursorsInTurns(ofSessions: nil) { _ in true }
         #expect(router.openCursors == 0 && gateway.calls == 1)
         clock.takeNextTurn()
         #expect(gateway.calls == 2)
@@ -103,19 +101,19 @@ import Testing
         clock.isTurnOver = true
         router.tick()
         #expect(router.openCursors == 99)
-        let used = try #require(router.cursors.sessionIDs.first)
+        let used = try #require(router.cursors.table.sessionIDs.first)
         router.noteUse(ofSession: used)
         clock.isTurnOver = false
         clock.takeNextTurn()
-        #expect(router.openCursors == 1 && router.cursors.sessionIDs == [used])
+        #expect(router.openCursors == 1 && router.cursors.table.sessionIDs == [used])
     }
 
     @Test func aFullTableIsNotSearchedForEachCursorThatIsRefused() throws {
         for _ in 0..<3 { _ = try open(["find": "stones"]) }
         let now = 20 * Self.second
-        #expect(router.cursors.removeForgotten(now: now, count: 1).count == 1)
-        #expect(router.cursors.removeForgotten(now: now + 1, count: 1).isEmpty)
-        #expect(router.cursors.removeForgotten(now: now + Self.second, count: 1).count == 1)
+        #expect(router.cursors.table.removeForgotten(now: now, count: 1).count == 1)
+        #expect(router.cursors.table.removeForgotten(now: now + 1, count: 1).isEmpty)
+        #expect(router.cursors.table.removeForgotten(now: now + Self.second, count: 1).count == 1)
     }
 
     @Test func anIDSaysWhichLoopHasTheCursor() throws {
@@ -128,12 +126,12 @@ import Testing
         }
     }
 
-    @Test func idleCursorsAreShownWithWhatTheyGaveAndToWhom() throws {
+    @Test func idleCursorsAreShownWithWhatTheyGaveAndToWhom() async throws {
         let padding = String(repeating: "x", count: 10_000)
         let id = try open(["find": "stones", "filter": ["a": 1], "lsid": .document(session(3))])
         _ = try open(["find": "stones", "filter": ["a": .string(BSONString(padding))]])
-        router.cursors.noteBatch(of: id, documents: 4, wallMilliseconds: 9_000)
-        let shown = router.idleCursors(host: "a:1")
+        router.cursors.table.noteBatch(of: id, documents: 4, wallMilliseconds: 9_000)
+        let shown = await router.idleCursorsInTurns(host: "a:1")
         #expect(shown.count == 2)
         let document = try #require(shown.first { $0["cursor"]?.asDocument?["cursorId"] == .int64(id) })
         #expect(document["type"] == "idleCursor" && document["ns"] == "hill.stones" && document["host"] == "a:1")
