@@ -14,12 +14,10 @@ IMPORT = re.compile(
     re.MULTILINE,
 )
 TOOLCHAIN = {
-    "Darwin",
     "Dispatch",
     "Foundation",
     "FoundationEssentials",
     "Glibc",
-    "Musl",
     "Synchronization",
     "Testing",
     "_FoundationICU",

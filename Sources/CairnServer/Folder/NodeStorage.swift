@@ -41,8 +41,6 @@ final class NodeStorage: Sendable {
     private let cache: BlockCache
     private let memory: MemoryBudget
     private let compactionRate: RateLimit?
-    let spareProcessors: SpareProcessors
-    private let rightOfWay = RightOfWay()
     private let prepared = PreparedTablets()
     /// Where reads go that are not answered from memory.
     private let readers: NIOThreadPool
@@ -84,9 +82,7 @@ final class NodeStorage: Sendable {
         self.logger = logger
         writer = LogWriter(log)
         // Half of the cores at most are left to compactions, which run at low priority.
-        // A flush makes way by its pauses alone: at low priority it lengthens the p99 of many writers.
         background = ThreadBackgroundExecutor(flushThreads: 1, compactionThreads: max(1, System.coreCount / 2))
-        spareProcessors = SpareProcessors(of: System.coreCount, owners: configuration.nodesOnThisMachine)
         let cacheSize = CacheSize(configuration)
         logger.info(
             "block cache", metadata: ["MiB": "\(cacheSize.bytes >> 20)", "reason": "\(cacheSize.reason)"])
@@ -178,7 +174,7 @@ final class NodeStorage: Sendable {
         options.defects = configuration.defects
         let host = try GroupHost(
             node: configuration.node, log: log,
-            sink: LoopLogSink(writer: writer, rightOfWay: rightOfWay, loop: loop, logger: logger),
+            sink: LoopLogSink(writer: writer, loop: loop, logger: logger),
             transport: transport, fileSystem: fileSystem, directory: folders.directory, options: options,
             seed: UInt64.random(in: 1 ... .max), now: loop.clock.nanoseconds)
         host.background = background
@@ -263,11 +259,6 @@ final class NodeStorage: Sendable {
         options.tablesPassPageCache = true
         options.compactionRate = compactionRate
         options.mergesForReads = true
-        // The log is synced on the same disk, and every write waits for that. The replicas of a group, which fill their
-        // memtables at the same pace, write them at the same time, and here and there to one disk.
-        options.backgroundDiskShare = 0.1
-        options.spareProcessors = spareProcessors
-        options.rightOfWay = rightOfWay
         options.wal = configuration.tabletsHaveWAL ? .enabled : .disabled
         let settled = options
         return { directory in
@@ -290,29 +281,19 @@ final class NodeStorage: Sendable {
 
 /// Leaves a loop's batches with the log thread, and tells the loop when they are on the disk.
 private final class LoopLogSink: LogSink {
-    /// More than the shares of a bulk write come to.
-    private static let longBatchBytes = 8 << 20
-    private static let shortBatchBytes = 1..<4_096
-
     private let writer: LogWriter
-    private let rightOfWay: RightOfWay
     private unowned let loop: NodeLoop
     private let logger: Logger
 
-    init(writer: LogWriter, rightOfWay: RightOfWay, loop: NodeLoop, logger: Logger) {
+    init(writer: LogWriter, loop: NodeLoop, logger: Logger) {
         self.writer = writer
-        self.rightOfWay = rightOfWay
         self.loop = loop
         self.logger = logger
     }
 
     func submit(_ batch: LogBatch) {
         let (id, loop, logger) = (batch.id, loop, logger)
-        let way = batch.payloadBytes >= Self.longBatchBytes ? rightOfWay : nil
-        way?.take()
-        if Self.shortBatchBytes.contains(batch.payloadBytes) { rightOfWay.noteShortCommit() }
         writer.submit(batch) { result in
-            way?.giveBack()
             switch result {
             case .success: loop.eventLoop.execute { loop.assumeIsolated { $0.replicas.logPersisted(id) } }
             case .failure(let error) where error.code == .closed: break

@@ -207,9 +207,7 @@ actor NodeLoop: LoopActor {
         closeStalledSenders()
         if shared.users.mode == .require { dismissStrangers() }
         let hasIdleProcessors = clock.lookForIdleCores()
-        host?.hasIdleProcessors = hasIdleProcessors
         replicas.backgroundPace.noteProcessors(wereIdle: hasIdleProcessors, at: clock.nanoseconds)
-        storage?.spareProcessors.areThere = replicas.backgroundPace.hasIdleProcessors
         router?.tick()
         if index == 0 { peers?.compareClocks() }
         host?.declinesOffices = shared.clock.isSkewed
