@@ -10,7 +10,7 @@ import Testing
 @testable import CairnReplica
 @testable import CairnSharding
 
-/// Large writes are cut by the clock, and pause while somebody else asks for little.
+/// Large writes are cut by the clock, and small ones are answered in between.
 @Suite final class LargeWritePaceTests {
     private let clock = TestClock()
     private let group: TestGroup
@@ -46,7 +46,6 @@ import Testing
     }
 
     @Test func F01_aloneALargeWriteIsCutByTheClockAndNeverPauses() throws {
-        // What its own client asked for before is no bystander.
         insert(0..<1)
         try group.settle()
         let before = group.proposals
@@ -54,31 +53,6 @@ import Testing
         try group.settle()
         #expect(answers == [1, 400])
         #expect((4...8).contains(group.proposals - before))
-    }
-
-    @Test(arguments: [false, true]) func F01_sharesOfSeveralLargeWritesGatherUnlessSomebodyAsksForLittle(asks: Bool)
-        throws
-    {
-        if asks { insert(-1..<0) }
-        try group.settle()
-        for start in [0, 1_000] { insert(start..<start + 1_000) }
-        let before = group.proposals
-        var turns = 0
-        while try group.turn() { turns += 1 }
-        #expect(answers.suffix(2) == [1_000, 1_000])
-        let sharesOfEntry = Double(turns) / Double(group.proposals - before)
-        #expect((asks ? 1...1.5 : 4.6...8.5).contains(sharesOfEntry))
-    }
-
-    @Test func F01_aSmallWriteSendsGatheredSharesOff() throws {
-        for start in [0, 1_000] { insert(start..<start + 1_000) }
-        try group.turn()
-        #expect(group.replica.gathersShares)
-        insert(-1..<0)
-        for _ in 0..<2 { try group.turn() }
-        #expect(answers == [1])
-        try finish()
-        #expect(answers == [1, 1_000, 1_000])
     }
 
     @Test(arguments: [1, 400], [false, true])
@@ -99,107 +73,31 @@ import Testing
         group.commits = true
         try finish()
         #expect(answers == [-1, 1])
-        #expect(group.replica.largeWritePace.underWay == 0)
+        #expect(group.replica.isIdle)
     }
 
-    @Test func F01_besideSmallRequestsSharesAreShortAndPauseWhileThoseGoOn() throws {
-        let before = group.proposals
+    @Test func F01_smallWritesAreAnsweredBetweenTheSlicesOfALargeOne() throws {
         insert(0..<400)
         for id in 400..<402 {
             insert(id..<id + 1)
-            try group.settle()
+            try group.turn()
         }
-        #expect(answers == [1, 1])
         try finish()
         #expect(answers == [1, 1, 400])
-        #expect(group.proposals - before > 12)
-        #expect(group.replica.largeWritePace.underWay == 0)
     }
 
-    @Test(arguments: [true, false])
-    func F01_aLargeWriteStopsPausingOnceAThirdOfItsTimeIsOver(isInHurry: Bool) throws {
-        write(.insert, (0..<400).map { ["_id": Value($0)] }, budgetMilliseconds: isInHurry ? 900 : 9_000)
-        clock.advance(nanoseconds: 300_000_000)
-        insert(400..<401)
-        try group.settle()
-        #expect(answers.contains(400) == isInHurry)
-        try finish()
-        #expect(answers.sorted() == [1, 400])
-    }
-
-    @Test(arguments: [10, 60] as [UInt64])
-    func F01_afterARunOfSmallRequestsALargeWriteBeginsSlowly(gapMilliseconds: UInt64) throws {
-        for id in 0..<20 {
-            clock.advance(nanoseconds: gapMilliseconds * 1_000_000)
-            insert(id..<id + 1)
-            try group.settle()
+    @Test func F01_slicesPauseWhileTheEngineIsBehindButNotForEver() {
+        var gate = LargeWriteGate()
+        gate.endSlice(pressure: 0.4, at: 0)
+        #expect(!gate.isPaused)
+        for (pressure, end) in [(0.4, 1), (0.9, LargeWriteGate.pauseNanosecondsMax)] {
+            gate.endSlice(pressure: 0.5, at: 0)
+            gate.endSlice(pressure: 0.9, at: end - 1)
+            gate.poll(pressure: 0.9, at: end - 1)
+            #expect(gate.isPaused && !gate.takesLargeDocument(at: end - 1) { _ in false })
+            gate.poll(pressure: pressure, at: end)
+            #expect(!gate.isPaused)
         }
-        let over = clock.nanoseconds + LargeWritePace.runNanoseconds
-        insert(20..<420)
-        try group.settle()
-        #expect(answers.count == (gapMilliseconds == 10 ? 20 : 21))
-        #expect(!group.replica.largeWritePace.hasBystander(at: over, groups: 1))
-        try finish()
-        #expect(answers.last == 400)
-    }
-
-    @Test(arguments: [(nil, true), (101, true), (100, false)] as [(UInt32?, Bool)])
-    func F03_aRunOfAnotherLeadersEntriesCountsUnlessItMayBeOfALargeWrite(busy: UInt32?, counts: Bool) {
-        let pace = LargeWritePace()
-        let (start, gap) = (clock.nanoseconds, LargeWritePace.runNanoseconds / 5)
-        if let busy { pace.noteShare(in: CollectionID(rawValue: busy), at: start) }
-        pace.noteSmallEntry(writes: 2, to: descriptor.id, at: start)
-        #expect(!pace.hasBystander(at: start + 1, groups: 6))
-        pace.noteSmallEntry(writes: 2, to: descriptor.id, at: start + gap)
-        #expect(pace.hasBystander(at: start + 2 * gap - 1, groups: 6) == counts)
-        #expect(!pace.hasBystander(at: start + 2 * gap, groups: 6))
-    }
-
-    @Test(arguments: [(1, false, 1), (1, true, 5), (6, false, 5), (6, true, 5)] as [(Int, Bool, UInt64)])
-    func F05_aPauseIsLongerDuringAFlush(groups: Int, isFlushing: Bool, shares: UInt64) {
-        let pace = LargeWritePace()
-        pace.underWay = 1
-        pace.note(GroupRequest(.find, collection: descriptor.id, epoch: 1), to: GroupID(1), clock)
-        let now = clock.nanoseconds
-        let end = pace.pause(afterShareFrom: now - 1_000, to: now, bytes: 0, groups: groups, isFlushing: isFlushing)
-        #expect(end == now + shares * 1_500)
-    }
-
-    @Test(arguments: [(1, 1_000, 1), (2, 1_000, 2), (6, 1_000, 3), (6, 2 << 20, 1)])
-    func F03_aPauseCountsTheBytesOfTheOtherLeaders(groups: Int, bytes: Int, times: Int) {
-        let pace = LargeWritePace()
-        pace.underWay = 1
-        pace.note(GroupRequest(.find, collection: descriptor.id, epoch: 1), to: GroupID(1), clock)
-        let now = clock.nanoseconds
-        let end = pace.pause(afterShareFrom: now, to: now, bytes: bytes, groups: groups)
-        #expect(end == now + UInt64(times * bytes) * LargeWritePace.byteNanoseconds)
-    }
-
-    @Test(arguments: [3, 100]) func F01_aLargeWritePausesForAnotherLeadersEntryOfFewKeys(writes: Int) throws {
-        let pace = group.replica.largeWritePace
-        insert(0..<400)
-        pace.noteSmallEntry(writes: writes, at: clock.nanoseconds)
-        #expect(!pace.hasBystander(at: clock.nanoseconds, groups: 6))
-        try group.settle()
-        #expect(answers.isEmpty == (writes == 3))
-        try finish()
-        #expect(answers == [400])
-    }
-
-    @Test(arguments: [true, false])
-    func F03_aSpreadWritePausesForAFollowersEntryUnlessThatMayBeOfALargeWrite(isOfLargeWrite: Bool) throws {
-        let pace = group.replica.largeWritePace
-        group.commits = false
-        insert(0..<1)
-        try group.settle()
-        try group.loseOffice(losingEntries: false)
-        pace.underWay = 1
-        pace.noteShare(in: descriptor.id, at: clock.nanoseconds)
-        if !isOfLargeWrite { clock.advance(nanoseconds: LargeWritePace.busyNanoseconds) }
-        pace.noteShare(in: CollectionID(101), at: clock.nanoseconds)
-        group.commits = true
-        try group.settle()
-        #expect(pace.hasBystander(at: clock.nanoseconds, groups: 6) == !isOfLargeWrite)
     }
 
     @Test func F03_aStatementThatIsCutByTheClockChangesEachDocumentOnce() throws {
@@ -273,52 +171,19 @@ import Testing
         #expect(database.engine.statistics.cacheMisses - prepared <= 1)
     }
 
-    @Test func F01_aPauseLastsUntilAShortRequestHasHadItsWay() throws {
+    @Test func aWriteBetweenItsSlicesHearsOfTheLossOfOffice() throws {
         insert(0..<400)
         insert(400..<401)
-        try group.settle()
-        clock.awaitsShortRequest = true
-        try finish()
-        #expect(answers == [1])
-        clock.awaitsShortRequest = false
-        try finish()
-        #expect(answers == [1, 400])
-    }
-
-    @Test(arguments: [3, 60]) func F11_queriesGiveWayOnceTheyTakeMuchOfTheLoop(before: Int) throws {
-        insert(0..<10)
-        try finish()
-        clock.nanosecondsOfReading = CostlyReads.readNanosecondsMin * 2
-        var found: [String] = []
-        func find(by field: String) {
-            let body = FindBody(filter: [field: 0], first: 1).document
-            group.replica.execute(GroupRequest(.find, collection: descriptor.id, epoch: 1, body: body)) { _ in
-                found.append(field)
-            }
-        }
-        for _ in 0..<before { find(by: "v") }
-        try finish()
-        (found, clock.awaitsShortRequest) = ([], true)
-        find(by: "v")
-        find(by: "_id")
-        clock.awaitsShortRequest = false
-        try finish()
-        #expect(found == (before == 3 ? ["v", "_id"] : ["_id", "v"]))
-    }
-
-    @Test func aWriteThatPausesHearsOfTheLossOfOffice() throws {
-        insert(0..<400)
-        insert(400..<401)
-        try group.settle()
+        while answers.isEmpty { try #require(try group.turn()) }
         try group.loseOffice(losingEntries: true)
         #expect(answers == [1, -1])
-        #expect(group.replica.largeWritePace.underWay == 0)
+        #expect(group.replica.isIdle)
     }
 
     @Test(arguments: [true, false])
     func F02_aLargeDocumentWaitsUntilEveryFollowerHasTheLastOneButNotForEver(catchesUp: Bool) throws {
         var random = SeededGenerator(seed: 2)
-        let noise = Value.binary(Binary(random.bytes(WriteShare.largeDocumentBytes)))
+        let noise = Value.binary(Binary(random.bytes(GroupRequest.largeDocumentBytes)))
         group.hasSlowFollower = true
         let began = clock.nanoseconds
         for id in 0..<2 {
@@ -329,7 +194,7 @@ import Testing
         group.hasSlowFollower = !catchesUp
         try finish()
         #expect(answers == [1, 1])
-        #expect((clock.nanoseconds - began < DataGroup.followerPatienceNanoseconds) == catchesUp)
+        #expect((clock.nanoseconds - began < LargeWriteGate.followerPatienceNanoseconds) == catchesUp)
     }
 
     @Test func F01_aSmallWriteDoesNotWaitUntilOtherGroupsLeaveTheLogFree() throws {
@@ -337,27 +202,21 @@ import Testing
         insert(0..<1)
         try group.settle()
         #expect(answers.isEmpty)
-        clock.advance(nanoseconds: DataGroup.heldBackNanosecondsMax)
+        clock.advance(nanoseconds: ProposalWindow.heldBackNanosecondsMax)
         try group.settle()
         #expect(answers == [1])
     }
 
-    private func insertLarge(_ id: Int, compresses: Bool = false, budgetMilliseconds: UInt32 = 0) {
+    private func insertLarge(_ id: Int, compresses: Bool = false) {
         var random = SeededGenerator(seed: 4)
         let bytes = compresses ? [UInt8](repeating: 1, count: 3 << 20) : random.bytes(3 << 20)
-        group.replica.database.record(.shipments)
-        write(.insert, [["_id": Value(id), "bytes": .binary(Binary(bytes))]], budgetMilliseconds: budgetMilliseconds)
+        group.replica.database.record(.safeguards)
+        write(.insert, [["_id": Value(id), "bytes": .binary(Binary(bytes))]])
     }
 
-    private func beginShipment(ofDocument id: Int, budgetMilliseconds: UInt32 = 0) {
-        group.replica.largeWritePace.noteSmallEntry(writes: 1, at: clock.nanoseconds)
-        insertLarge(id, budgetMilliseconds: budgetMilliseconds)
-    }
-
-    @Test(arguments: [true, false]) func F02_aLargeDocumentIsOneEntryWhereThatHoldsNobodyUp(compresses: Bool) throws {
-        if compresses { group.replica.largeWritePace.noteSmallEntry(writes: 1, at: clock.nanoseconds) }
+    @Test func F02_aLargeDocumentThatCompressesIsOneEntry() throws {
         let before = group.proposals
-        insertLarge(0, compresses: compresses)
+        insertLarge(0, compresses: true)
         try group.settle()
         #expect(answers == [1] && group.proposals == before + 1)
         write(.update, [["q": ["_id": 0], "u": ["$set": ["v": 1]]]])
@@ -365,62 +224,40 @@ import Testing
         #expect(answers == [1, 1] && group.proposals == before + 2)
     }
 
-    @Test func F02_piecesGoWithoutPausesOnceAThirdOfTheirTimeIsOver() throws {
-        beginShipment(ofDocument: 0, budgetMilliseconds: 900)
-        clock.advance(nanoseconds: 300_000_000)
-        insert(1..<2)
-        try group.settle()
-        #expect(answers == [1, 1])
-    }
-
-    private func copyDocument(_ id: Int, bytes: Int, makesWay: Bool = true) {
+    private func copyDocument(_ id: Int, bytes: Int) {
         var random = SeededGenerator(seed: 5)
         let request = GroupRequest(
-            .insert, collection: descriptor.id, epoch: 1, body: WriteBody(makesWay: makesWay).document,
+            .insert, collection: descriptor.id, epoch: 1, body: WriteBody(makesWay: true).document,
             documents: [["_id": Value(id), "bytes": .binary(Binary(random.bytes(bytes)))]])
         group.replica.execute(request) { self.answers.append((try? $0.get())?.body["n"]?.int64Exactly ?? -1) }
     }
 
-    @Test func F12_aCopyPausesForItsBytesAndItsGroupIsNotIdleMeanwhile() throws {
+    @Test func F12_aCopyPausesBesideClientsAndItsGroupIsNotIdleMeanwhile() throws {
         insert(0..<1)
-        let began = clock.nanoseconds
+        clock.nanosecondsOfReading = 0
+        group.replica.backgroundPace.noteStep(from: clock.nanoseconds - 1_000, to: clock.nanoseconds)
         for id in 1...2 { copyDocument(id, bytes: 500_000) }
         try group.settle()
-        #expect(answers == [1, 1] && !group.replica.isIdle)
+        #expect(answers == [1] && !group.replica.isIdle)
         try finish()
         #expect(answers == [1, 1, 1] && group.replica.isIdle)
-        #expect(clock.nanoseconds - began > 20 * 500_000 * BackgroundPace.byteNanoseconds)
-    }
-
-    @Test(arguments: [true, false]) func F12_aCopyPausesBetweenPiecesUnlessItHasToCatchUp(makesWay: Bool) throws {
-        group.replica.database.record(.shipments)
-        group.replica.largeWritePace.noteSmallEntry(writes: 1, at: clock.nanoseconds)
-        copyDocument(0, bytes: 3 << 20, makesWay: makesWay)
-        insert(1..<2)
-        try group.settle()
-        #expect(answers.count == (makesWay ? 1 : 2))
-        try finish()
-        #expect(answers == [1, 1])
     }
 
     @Test func F02_smallWritesAreAnsweredBetweenThePiecesOfALargeDocument() throws {
         let before = group.proposals
-        beginShipment(ofDocument: 0)
-        for id in 1...3 {
-            insert(id..<id + 1)
-            try group.settle()
-            #expect(answers.count == id)
-            #expect(clock.advanceToNextTimer())
-        }
+        insertLarge(0)
+        insert(1..<2)
+        while answers.isEmpty { try #require(try group.turn()) }
+        #expect(answers == [1] && group.replica.pendingRequests == 1)
         try finish()
-        #expect(answers == [1, 1, 1, 1])
-        #expect(group.proposals - before > 13)
+        #expect(answers == [1, 1])
+        #expect(group.proposals - before > 4)
     }
 
     @Test func F02_aShipmentThatIsInterruptedLeavesItsRoomAndNoPieces() throws {
-        beginShipment(ofDocument: 0)
+        insertLarge(0)
         insert(1..<2)
-        try group.settle()
+        while answers.isEmpty { try #require(try group.turn()) }
         let sender = group.replica.room.nextForTurn()
         sender?.isInterrupted = true
         group.replica.room.seat(try #require(sender), until: .turn)
@@ -428,7 +265,7 @@ import Testing
         #expect(answers == [1, -1] && group.replica.database.hasOrphanedPieces)
         group.replica.tick()
         #expect(!group.replica.database.hasOrphanedPieces)
-        beginShipment(ofDocument: 0)
+        insertLarge(0)
         try finish()
         #expect(answers == [1, -1, 1])
     }
@@ -442,18 +279,6 @@ import Testing
         room.seat(writes[1], until: .room)
         room.seat(writes[0], until: .room)
         #expect(room.waitingForRoom.map(ObjectIdentifier.init) == writes.map(ObjectIdentifier.init))
-    }
-
-    @Test func pausesOfGroupsFollowEachOtherAndHaveABound() {
-        let pace = LargeWritePace()
-        pace.underWay = 1
-        pace.note(GroupRequest(.find, collection: descriptor.id), to: GroupID(1), clock)
-        let now = clock.nanoseconds
-        #expect(pace.pause(afterShareFrom: now - 1_000, to: now, bytes: 0, groups: 1) == now + 1_500)
-        #expect(pace.pause(afterShareFrom: now - 1_000, to: now, bytes: 0, groups: 3) == now + 6_000)
-        let longest = pace.pause(afterShareFrom: now, to: now, bytes: 1 << 30, groups: 1)
-        #expect(longest == now + LargeWritePace.pauseNanosecondsMax)
-        #expect(!pace.hasBystander(at: now + LargeWritePace.bystanderNanoseconds, groups: 1))
     }
 
     @Test func F02_longRequestsLeaveRoomForShortOnes() {

@@ -207,7 +207,7 @@ final class NodeStorage: Sendable {
             group: group, node: configuration.node, directory: folders.path(of: group), fileSystem: fileSystem,
             clock: loop.clock, readers: makeReaders(for: loop), options: options,
             databaseOptions: databaseOptions(loop.shared), backgroundPace: loop.replicas.backgroundPace,
-            largeWritePace: loop.replicas.largeWritePace, openEngine: openEngine)
+            openEngine: openEngine)
         return (replica, isNewcomer)
     }
 

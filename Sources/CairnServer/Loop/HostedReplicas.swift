@@ -20,7 +20,6 @@ final class HostedReplicas {
     var leadersOfSiblings: [GroupID: NodeID] = [:]
     /// Of what the groups do in the background.
     let backgroundPace = BackgroundPace()
-    let largeWritePace = LargeWritePace()
 
     private let eventLoop: any EventLoop
     private let clock: LoopClock

@@ -206,8 +206,6 @@ actor NodeLoop: LoopActor {
         sessions.everySecond()
         closeStalledSenders()
         if shared.users.mode == .require { dismissStrangers() }
-        let hasIdleProcessors = clock.lookForIdleCores()
-        replicas.backgroundPace.noteProcessors(wereIdle: hasIdleProcessors, at: clock.nanoseconds)
         router?.tick()
         if index == 0 { peers?.compareClocks() }
         host?.declinesOffices = shared.clock.isSkewed

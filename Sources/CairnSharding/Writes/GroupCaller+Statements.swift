@@ -1,7 +1,7 @@
 import CairnBSON
 import CairnQuery
 
-/// A try of a numbered write whose group is chosen by a search; see `Evaluator+Claims`.
+/// A try of a numbered write whose group is chosen by a search; see `WriteClaims`.
 struct Claim {
     /// The try's number.
     let attempt: UInt64
