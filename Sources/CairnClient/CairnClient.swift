@@ -1,4 +1,5 @@
 public import CairnBSON
+import CairnScheduling
 import CairnSharding
 import CairnWire
 public import NIOCore

@@ -324,26 +324,25 @@ public final class GroupDatabase {
     /// - Parameters:
     ///   - mode: with `any`, reads what it needs, however long that takes; with `cacheOnly`, what memory cannot answer soon comes
     ///     back as ``Evaluation/Outcome/deferred(_:)``.
-    ///   - isElsewhere: whether a query comes back so in any case, because there is other work for the caller.
     ///   - prepared: what the last read that was deferred for this write found out (``DeferredRead/Outcome/preparedWrite``).
     ///   - slice: how much a write may do before it comes back as ``Evaluation/Outcome/unfinished(_:)``.
     public func evaluate(
-        _ request: GroupRequest, _ context: EvaluationContext, mode: ReadMode = .any, isElsewhere: Bool = false,
+        _ request: GroupRequest, _ context: EvaluationContext, mode: ReadMode = .any,
         prepared: PreparedWrite? = nil, slice: WriteSlice? = nil
     ) -> Evaluation {
         var course = Course()
         return evaluate(
-            request, context, mode: mode, isElsewhere: isElsewhere, prepared: prepared, slice: slice, course: &course)
+            request, context, mode: mode, prepared: prepared, slice: slice, course: &course)
     }
 
     /// The same for a request that may have to be evaluated several times, each time with the same `course`.
     public func evaluate(
-        _ request: GroupRequest, _ context: EvaluationContext, mode: ReadMode, isElsewhere: Bool = false,
+        _ request: GroupRequest, _ context: EvaluationContext, mode: ReadMode,
         prepared: PreparedWrite? = nil, slice: WriteSlice? = nil, course: inout Course
     ) -> Evaluation {
         do {
             guard request.operation.isWrite else {
-                return try read(request, context, mode, isElsewhere: isElsewhere, &course)
+                return try read(request, context, mode, &course)
             }
             return try write(request, context, mode, prepared, slice, &course)
         } catch {

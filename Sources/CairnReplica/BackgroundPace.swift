@@ -1,4 +1,5 @@
 import CairnProtocol
+import CairnScheduling
 import DequeModule
 
 /// When the groups of one loop may take the next step of an index build or a copy.
@@ -31,7 +32,7 @@ public final class BackgroundPace {
     /// Has a step wait for the end of the pause, if there is one.
     ///
     /// - Returns: whether it waits; `step` is called when it may be taken.
-    func postpone(_ clock: any RouterClock, _ step: @escaping () -> Void) -> Bool {
+    func postpone(_ clock: any Scheduler, _ step: @escaping () -> Void) -> Bool {
         // Whoever hears of this step's end may ask for the next one at once.
         if exchange(&isTakingStep, with: false) { return false }
         let now = clock.nanoseconds
@@ -43,7 +44,7 @@ public final class BackgroundPace {
         return true
     }
 
-    private func scheduleNext(_ clock: any RouterClock) {
+    private func scheduleNext(_ clock: any Scheduler) {
         guard !isScheduled else { return }
         isScheduled = true
         let now = clock.nanoseconds

@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnDatabase
+import CairnScheduling
 import CairnStorage
 
 // Requests whose blocks are not in memory, or that look at many documents, wait among the readers, so that neither the
@@ -31,20 +32,21 @@ extension DataGroup {
         }
         let work: @Sendable () -> DeferredRead.Outcome = { read.run(isOverdue: isOverdue) }
         if read.isForLargeWrite {
-            readers.runLargeWrite(work, then: conclude)
-        } else if read.isLong, waiting.request.operation.isWrite {
-            readers.runLongWrite(parsing: waiting.request.body.byteCount, work, then: conclude)
+            readers.submit(.bulk, inputBytes: Self.largeWriteInputBytes, work, then: conclude)
         } else if read.isLong {
-            readers.runLong(parsing: waiting.request.body.byteCount, work, then: conclude)
-        } else if read.isLookup {
-            readers.runLookup(work, then: conclude)
+            let bulkhead: WorkClass.Bulkhead = waiting.request.operation.isWrite ? .writes : .reads
+            readers.submit(.unbounded(bulkhead), inputBytes: waiting.request.body.byteCount, work, then: conclude)
         } else {
-            readers.run(work, then: conclude)
+            readers.submit(read.isLookup ? .foreground : .bulk, work, then: conclude)
         }
     }
 
+    /// What the work on a large document is admitted as. A short change of a stored document may take hundreds of
+    /// megabytes, so the length of its request says nothing.
+    private static let largeWriteInputBytes = 8 << 20
+
     func freeClosedCursors() {
-        if let work = database.takeFreeingOfCursors() { readers?.run(work) {} }
+        if let work = database.takeFreeingOfCursors() { readers?.submit(.bulk, work) {} }
     }
 
     /// Ends the read that came with a number, if it is still under way, or the write that is to go on. It is answered

@@ -2,6 +2,7 @@ import CairnBSON
 import CairnDatabase
 import CairnRaft
 import CairnReplication
+import CairnScheduling
 import DequeModule
 
 // What is done at the end of each turn: answers that may go, requests that waited, and a log entry of what was written.
@@ -24,7 +25,7 @@ extension DataGroup {
     public var needsFlush: Bool {
         if !deliveries.isEmpty || canPropose || database.hasEndedTransactions { return true }
         if database.isLeading, room.hasHeld(through: database.appliedPosition) { return true }
-        if database.isLeading, hasParked || hasLargeWriteToRun { return true }
+        if database.isLeading, room.waitsForTerm || hasLargeWriteToRun { return true }
         return room.hasReads(through: appliedIndex)
     }
 
@@ -41,7 +42,7 @@ extension DataGroup {
             runLargeWrites()
             propose()
             // A delivery may lead to the next one for long: a pass over thousands of indexes in which nothing expires.
-        } while !deliveries.isEmpty && !clock.isTurnOver
+        } while !deliveries.isEmpty && !clock.isSliceSpent
         if announcesCommits {
             announcesCommits = false
             consensus?.announceCommits(of: group)
@@ -53,7 +54,7 @@ extension DataGroup {
     public func tick() {
         database.closeIdleCursors(context)
         freeClosedCursors()
-        if let free = database.takeFreeingOfTables() { readers?.run(free) {} }
+        if let free = database.takeFreeingOfTables() { readers?.submit(.bulk, free) {} }
         database.checkBackgroundWork()
         database.reclaimSpace(context)
         database.expireTransactions(context)
@@ -125,7 +126,7 @@ extension DataGroup {
 
     /// Whether what waited may go on now. Whatever else the loop has done in this turn, something gets done.
     func hasTime(since began: UInt64) -> Bool {
-        clock.nanoseconds &- began < min(Self.flushNanoseconds, clock.share(at: began))
+        clock.nanoseconds &- began < min(Self.flushNanoseconds, clock.timeSliceNanoseconds)
     }
 
     private static let flushNanoseconds: UInt64 = 2_000_000
@@ -145,7 +146,7 @@ extension DataGroup {
     private var canPropose: Bool {
         guard database.hasProposal, window.isOpen(at: clock.nanoseconds) else { return false }
         if window.isFull { return true }
-        guard let consensus, !gathersHerd else { return false }
+        guard let consensus else { return false }
         return window.takesSmallEntry(logBatchesInFlight: consensus.logBatchesInFlight, at: clock.nanoseconds)
     }
 
@@ -155,7 +156,6 @@ extension DataGroup {
             return
         }
         window.closeBatch()
-        herdGathersUntil = comesBackToWrites ? clock.nanoseconds &+ Self.herdGatherNanoseconds : 0
         let now = UInt64(max(0, clock.wallMilliseconds))
         while let proposal = takePackedProposal(nowMilliseconds: now) {
             // Statements are refused before it comes to this. Once committed, it would stop replicas for good.

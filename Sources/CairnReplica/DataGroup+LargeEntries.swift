@@ -1,5 +1,6 @@
 import CairnDatabase
 public import CairnRaft
+import CairnScheduling
 
 // To copy, compress or sort an entry of many megabytes would hold the loop, so other threads do that. The group's later
 // entries wait meanwhile; its heartbeats and other groups do not. They are the threads for lookups, where no query is
@@ -22,8 +23,8 @@ extension DataGroup {
         }
         window.beginPacking()
         let sort = database.sortingOfNextProposal
-        readers.runLookup(pack) { [weak self] in self?.window.endPacking() }
-        if let sort { readers.runLookup(sort) {} }
+        readers.submit(.foreground, pack) { [weak self] in self?.window.endPacking() }
+        if let sort { readers.submit(.foreground, sort) {} }
         return nil
     }
 
@@ -32,7 +33,7 @@ extension DataGroup {
         return entries.firstIndex { $0.kind == .normal && !isReady(for: $0, readers) } ?? entries.count
     }
 
-    private func isReady(for entry: Entry, _ readers: any ReaderPool) -> Bool {
+    private func isReady(for entry: Entry, _ readers: any Workers) -> Bool {
         let index = entry.index
         switch unpacking.isEmpty ? nil : unpacking[index] {
         case .waiting, .underWay: return false
@@ -54,9 +55,9 @@ extension DataGroup {
         if let readers, case .waiting(let unpack)? = unpacking[next] { run(unpack, for: next, readers) }
     }
 
-    private func run(_ work: @escaping @Sendable () -> UnpackedEntry?, for index: LogIndex, _ readers: any ReaderPool) {
+    private func run(_ work: @escaping @Sendable () -> UnpackedEntry?, for index: LogIndex, _ readers: any Workers) {
         unpacking[index] = .underWay
-        readers.runLookup(work) { [weak self] unpacked in
+        readers.submit(.foreground, work) { [weak self] unpacked in
             // A snapshot may have taken its place.
             guard let self, unpacking[index] != nil else { return }
             unpacking[index] = .done(unpacked)

@@ -19,14 +19,13 @@ extension DataGroup {
 
     private func comeBackToReads() {
         guard readsPutOff.beginSchedule() else { return }
-        clock.afterOthers { [weak self] in self?.resumeReads() }
+        clock.yield { [weak self] in self?.resumeReads() }
     }
 
     private func resumeReads() {
-        while case let now = clock.nanoseconds, let read = readsPutOff.popNext(now: now) {
+        while let read = readsPutOff.popNext(now: clock.nanoseconds) {
             read.resume(self)
-            clock.noteStep(since: now, waiting: readsPutOff.count)
-            if clock.isTurnOver { break }
+            if clock.isSliceSpent { break }
         }
         readsPutOff.endSchedule()
         comeBackToReads()

@@ -3,6 +3,7 @@ import CairnDefects
 public import CairnFiles
 public import CairnRaft
 public import CairnReplication
+import CairnScheduling
 import CairnStorage
 
 /// The state machine under the log.
@@ -135,7 +136,7 @@ extension DataGroup: ReplicatedStateMachine {
             if let error { self?.database.note(error) }
         }
         isScrubbing = true
-        if let readers { readers.runLong(work, then: conclude) } else { conclude(work()) }
+        if let readers { readers.submit(.unbounded(.reads), work, then: conclude) } else { conclude(work()) }
     }
 
     public var damage: String? {

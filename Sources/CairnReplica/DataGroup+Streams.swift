@@ -1,6 +1,7 @@
 import CairnBSON
 import CairnDatabase
 import CairnQuery
+import CairnScheduling
 
 // Readers of the change log that wait for more, and the leader's care for that log.
 extension DataGroup {
@@ -91,7 +92,7 @@ extension DataGroup {
     func keepChangeLog() {
         if database.hasChangeLog, !changeLog.isOpening, let readers, let open = database.openingOfChangeLog() {
             changeLog.isOpening = true
-            readers.run(open) { [weak self] in self?.changeLog.isOpening = false }
+            readers.submit(.bulk, open) { [weak self] in self?.changeLog.isOpening = false }
         }
         guard database.isLeading else { return }
         if group == .meta || options.recordsAllChanges, database.lacksRecordingOfAll(context) {

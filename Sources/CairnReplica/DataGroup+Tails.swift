@@ -42,7 +42,7 @@ extension DataGroup {
             resume: { [weak self] ending in
                 guard let self, ending != .late else { return completion(.success(nothing)) }
                 // One insertion may wake thousands, and the group's other answers are not to wait behind them.
-                guard clock.isTurnOver else { return executeTail(request, until: end, completion) }
+                guard clock.isSliceSpent else { return executeTail(request, until: end, completion) }
                 putOff(request, completion) { $0.executeTail(request, until: end, completion) }
             })
         // The read may have been made elsewhere, while insertions were applied here.

@@ -5,6 +5,7 @@ import CairnFiles
 import CairnQuery
 import CairnRaft
 import CairnReplication
+import CairnScheduling
 import CairnStorage
 import DequeModule
 
@@ -12,7 +13,7 @@ import DequeModule
 ///
 /// A **read** is evaluated at once when the leader's lease is valid and everything it must see is applied, and its
 /// answer given before ``execute(_:completion:)`` returns; otherwise leadership is confirmed by a round of messages
-/// first. What is not in memory, or takes long, is read on a ``ReaderPool`` meanwhile; a write that needs the disk has
+/// first. What is not in memory, or takes long, is read on a ``Workers`` meanwhile; a write that needs the disk has
 /// its blocks fetched there and is evaluated when it has them.
 ///
 /// A **write** is evaluated at once against the tip. All writes of a turn of the loop become one log entry, and so do
@@ -44,8 +45,8 @@ public final class DataGroup {
     let fileSystem: any FileSystem
     let openEngine: (String) throws -> Engine
     /// Nil: everything is read where it is asked for.
-    let readers: (any ReaderPool)?
-    let clock: any RouterClock
+    let readers: (any Workers)?
+    let clock: any Scheduler
     weak var consensus: (any GroupConsensus)?
 
     public internal(set) var role: ReplicaRole = .follower(leader: nil)
@@ -61,10 +62,6 @@ public final class DataGroup {
     var looksAtBlocked = false
     var running = RunningRequests()
     var readsPutOff = DeferredReads()
-    /// True while parked writes have their place among the loop's work.
-    var comesBackToWrites = false
-    /// Until when the open proposal waits for more of those; 0 when it does not.
-    var herdGathersUntil: UInt64 = 0
     /// Answers to be given at the next flush.
     var deliveries: Deque<() -> Void> = []
     /// When sessions are looked over next, by the monotonic clock.
@@ -98,8 +95,8 @@ public final class DataGroup {
     ///   - openEngine: opens the tablet in the directory it is given; called again after a snapshot was installed.
     /// - Throws: what the engine or the file system say, unless it is that the tablet is damaged (``damage``).
     public init(
-        group: GroupID, node: NodeID, directory: String, fileSystem: any FileSystem, clock: any RouterClock,
-        readers: (any ReaderPool)? = nil, options: DataGroupOptions = DataGroupOptions(),
+        group: GroupID, node: NodeID, directory: String, fileSystem: any FileSystem, clock: any Scheduler,
+        readers: (any Workers)? = nil, options: DataGroupOptions = DataGroupOptions(),
         databaseOptions: GroupDatabaseOptions = GroupDatabaseOptions(),
         backgroundPace: BackgroundPace = BackgroundPace(),
         openEngine: @escaping (String) throws -> Engine
@@ -173,7 +170,7 @@ public final class DataGroup {
             return completion(.failure(.unavailable("this node does not read several groups together")))
         }
         if request.operation == .interrupt { return completion(.success(interrupt(request))) }
-        if !request.operation.isWrite, readsPutOff.isSlow(request.collection, at: clock.nanoseconds), clock.isTurnOver {
+        if !request.operation.isWrite, readsPutOff.isSlow(request.collection, at: clock.nanoseconds), clock.isSliceSpent {
             // Many may ask for large documents at once, and each answer takes a while to put together. Quick questions
             // do not wait behind them.
             return putOff(request, completion) { $0.start(request, completion) }
@@ -209,7 +206,7 @@ public final class DataGroup {
         if request.operation == .members { return completion(.success(members(consensus))) }
         // Whoever asks is about to read replicas that may not lead, and waits until they have applied what this answer
         // names.
-        if request.operation == .closeVersion { (announcesCommits, herdGathersUntil) = (true, 0) }
+        if request.operation == .closeVersion { announcesCommits = true }
         if request.transaction != nil || request.operation == .record, database.level < clusterLevel {
             database.record(clusterLevel)
         }
@@ -222,7 +219,7 @@ public final class DataGroup {
             return completion(.failure(refusal))
         } else if postpone(request, completion) {
             return
-        } else if database.isLeading, mayBeginWrite(to: request.collection) {
+        } else if database.isLeading, mayBeginWrite {
             return evaluate(Waiting(request, clock.nanoseconds, completion), isNew: true)
         }
         let waiting = Waiting(request, clock.nanoseconds, completion)
@@ -293,11 +290,10 @@ public final class DataGroup {
     func answerNow(
         _ request: GroupRequest, _ completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
     ) {
-        let isElsewhere = request.operation != .closeVersion && readers?.takesOver() ?? false
         let began = clock.nanoseconds
         var course = Course()
         let evaluation = database.evaluate(
-            request, clock.context(at: began), mode: readMode, isElsewhere: isElsewhere, course: &course)
+            request, clock.context(at: began), mode: readMode, course: &course)
         if case .answer(let answer) = evaluation.outcome, evaluation.restsOn <= database.appliedPosition {
             completion(stamped(answer.result, for: request, course))
             // What it took to send a large document on counts, too.
@@ -360,7 +356,6 @@ public final class DataGroup {
     }
 
     private func hold(_ evaluation: Evaluation, _ waiting: Waiting) {
-        endGathering(unlessOfHerd: waiting.request)
         switch evaluation.outcome {
         case .answer(let answer):
             room.seat(waiting, until: .applied(evaluation.restsOn, answer: answer, wrote: evaluation.wrote))

@@ -1,4 +1,5 @@
 import CairnDatabase
+import CairnScheduling
 
 /// The reads that wait for a later iteration of the loop, and the collections whose reads are likely to have to.
 struct DeferredReads {
@@ -17,7 +18,6 @@ struct DeferredReads {
     private var slowAt: [CollectionID: UInt64] = [:]
 
     var isEmpty: Bool { queue.isEmpty }
-    var count: Int { queue.count }
 
     /// Notes what a read that was answered at once took of the loop.
     mutating func noteRead(of collection: CollectionID, from began: UInt64, to ended: UInt64) {

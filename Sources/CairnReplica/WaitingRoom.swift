@@ -1,5 +1,6 @@
 import CairnDatabase
 import CairnRaft
+import CairnScheduling
 import DequeModule
 
 /// All that waits in one replica: for what, until when, and what becomes of it when the replica stops leading.
@@ -122,10 +123,6 @@ final class WaitingRoom {
     }
 
     var waitsForTerm: Bool { !forTerm.isEmpty }
-
-    func waitsForTerm(in collection: CollectionID) -> Bool { forTerm.hasLane(collection) }
-
-    var countForTerm: Int { forTerm.count }
 
     func nextForTerm(now: UInt64) -> Waiting? { forTerm.popNext(now: now) }
 

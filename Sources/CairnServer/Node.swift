@@ -4,6 +4,7 @@ import CairnDefects
 import CairnFiles
 import CairnRaft
 import CairnReplication
+import CairnScheduling
 import CairnSharding
 import CairnStorage
 import Logging
@@ -20,17 +21,17 @@ public final class Node: Service {
     let barrier: PeerBarrier
     let loops: [NodeLoop]
     private let eventLoops: MultiThreadedEventLoopGroup
-    private let deputy: Deputy
-    private let turnObserver = LoopTurns.Observer()
+    private let watchdog: Watchdog
+    private let iterationObserver = LoopScheduler.Observer()
 
     /// - Parameter arguments: the command line, for `getCmdLineOpts`.
     public init(configuration: NodeConfiguration, arguments: [String], logger: Logger) {
         shared = NodeShared(
             configuration: configuration, layout: configuration.layout, arguments: arguments, logger: logger)
         eventLoops = MultiThreadedEventLoopGroup(
-            numberOfThreads: configuration.eventLoops, metricsDelegate: turnObserver)
+            numberOfThreads: configuration.eventLoops, metricsDelegate: iterationObserver)
         barrier = PeerBarrier(standing: shared.standing)
-        deputy = Deputy()
+        watchdog = Watchdog()
         let shared = shared
         loops = eventLoops.makeIterator().enumerated().map { NodeLoop(eventLoop: $1, index: $0, shared: shared) }
     }
@@ -71,16 +72,16 @@ public final class Node: Service {
         shared.dataKeys.withLock { $0 = storage.dataKeys }
         try takeLayout(from: storage)
         try await storage.prepareTablets(of: shared.layout)
-        let peers = PeerNetwork(storage: storage, loops: loops, deputy: deputy, barrier: barrier, shared: shared)
+        let peers = PeerNetwork(storage: storage, loops: loops, watchdog: watchdog, barrier: barrier, shared: shared)
         peers.adopt(shared.layout)
         for loop in loops {
             await loop.start(siblings: loops) { NodeGateway(loop: $0, node: configuration.node, network: peers) }
             try await loop.host(in: storage, peers: peers)
             // Opening the replicas held nobody up: no port is open yet.
-            await loop.observeTurns(with: turnObserver)
+            await loop.observeIterations(with: iterationObserver)
         }
         let heartbeat = TimeAmount.milliseconds(Int64(configuration.heartbeatMilliseconds))
-        deputy.watch(loops, of: storage.identity, every: heartbeat, peers: peers)
+        watchdog.watch(loops, of: storage.identity, every: heartbeat, peers: peers)
         let peerListener = try await configuration.address.peer.listen(for: "peer") {
             try await PeerListener(
                 node: configuration.node, link: storage.identity.link, acquaintances: storage.acquaintances,
@@ -132,13 +133,13 @@ public final class Node: Service {
         try? await peerListener.close()
         for loop in loops { await loop.closeGroups() }
         // What computes for long there was interrupted, with the commands of this node's clients and with its groups.
-        for pool in shared.threadPools { try? await pool.shutdownGracefully() }
+        await shared.workers.shutDown()
         // Peers that stop at the same time have named their last generations meanwhile.
         try? storage.acquaintances.rememberGenerations(advancing: false)
         await storage.close()
         await shared.audit?.close()
         try await eventLoops.shutdownGracefully()
-        try await deputy.stop()
+        try await watchdog.stop()
         shared.logger.info("node is down", metadata: ["node": "\(configuration.node.rawValue)"])
     }
 

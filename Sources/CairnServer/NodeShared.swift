@@ -2,6 +2,7 @@ import CairnBSON
 import CairnDatabase
 import CairnFiles
 import CairnQuery
+import CairnScheduling
 import CairnSharding
 import Logging
 import NIOCore
@@ -22,9 +23,9 @@ final class NodeShared: Sendable {
     let topology = NodeTopology()
     let profiler = Profiler()
     let connectionCount = ConnectionCount()
-    let requestRoom: Mutex<RequestRoom<ConnectionID>>
+    let requestRoom: Mutex<AdmissionQueue<ConnectionID>>
     let counters = OperationCounters()
-    let startedAtNanoseconds = LoopClock.monotonicNanoseconds
+    let startedAtNanoseconds = monotonicNanoseconds()
     /// The command line, as `getCmdLineOpts` shows it.
     let arguments: [String]
     let logger: Logger
@@ -34,20 +35,8 @@ final class NodeShared: Sendable {
     let joinCache = JoinCache()
     /// What one sort and one group of them hold.
     let stageMemory = StageMemory()
-    /// Where queries go that compute for long, at low priority. Many more than there are cores, because one without a time limit may go on
-    /// for hours: the next takes turns with it, and does not wait for its end.
-    let longQueryThreads = NIOThreadPool(numberOfThreads: 32)
+    let workers: WorkerPools
     let longQueryHelpers: LongQueryHelpers
-    let parsingOfGroups = ParsingRoom()
-    /// The same for the searches of writes.
-    let longWriteThreads = NIOThreadPool(numberOfThreads: 32)
-    let parsingOfWrites = ParsingRoom(bytesMax: 8 << 20)
-    /// Routers have their own: they only look at a query, and must not wait for groups that carry others out.
-    let parsingOfRouters = ParsingRoom()
-    let longThreadsOfRouters = NIOThreadPool(numberOfThreads: 32)
-    /// For the routers' work on many statements and on large batches, some of which waits for a disk.
-    let boundedWorkThreads = NIOThreadPool(numberOfThreads: min(32, 2 * System.coreCount))
-    var threadPools: [NIOThreadPool] { [longQueryThreads, longWriteThreads, longThreadsOfRouters, boundedWorkThreads] }
     /// The data keys, once the folder is open; nil where data is in the clear.
     let dataKeys = Mutex<DataKeyUpkeep?>(nil)
 
@@ -62,9 +51,9 @@ final class NodeShared: Sendable {
         self.logger = logger
         clock = NodeClock(logger: logger)
         newestLayout = Mutex(layout)
-        requestRoom = Mutex(RequestRoom(bytesMax: configuration.requestBytesMax))
-        longQueryHelpers = LongQueryHelpers(longQueryThreads)
-        for pool in threadPools { pool.start() }
+        requestRoom = Mutex(AdmissionQueue(bytesMax: configuration.requestBytesMax))
+        workers = WorkerPools(diskThreads: configuration.readerThreads)
+        longQueryHelpers = LongQueryHelpers(workers)
     }
 
     /// What the owner should see to, for `cairn status` and the node's page.

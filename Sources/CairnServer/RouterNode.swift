@@ -1,5 +1,6 @@
 import CairnClient
 import CairnReplication
+import CairnScheduling
 import CairnSharding
 import Logging
 import NIOCore
@@ -44,7 +45,7 @@ public final class RouterNode: Service {
         FreedMemory.limitHeaps()
         FreedMemory.relieveLoops()
         _ = FileDescriptorLimit.raise()
-        let observer = LoopTurns.Observer()
+        let observer = LoopScheduler.Observer()
         let group = MultiThreadedEventLoopGroup(
             numberOfThreads: configuration.eventLoops, metricsDelegate: observer)
         let (layout, _, mayRoute) = try await ClusterDiscovery.entrance(address, on: group.next())
@@ -60,7 +61,7 @@ public final class RouterNode: Service {
         let loops = group.makeIterator().enumerated().map { NodeLoop(eventLoop: $1, index: $0, shared: shared) }
         let (looks, reasonsToLook) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
         for loop in loops {
-            await loop.observeTurns(with: observer)
+            await loop.observeIterations(with: observer)
             await loop.start(siblings: loops) {
                 ClusterGateway(layout: layout, credentials: credentials, eventLoop: $0.eventLoop) {
                     reasonsToLook.yield()
@@ -96,7 +97,7 @@ public final class RouterNode: Service {
         await NodeLoop.quiesce(loops, shared)
         await NodeLoop.letClientsGo(of: loops)
         for loop in loops { await loop.stop() }
-        for pool in shared.threadPools { try? await pool.shutdownGracefully() }
+        await shared.workers.shutDown()
         try await group.shutdownGracefully()
     }
 

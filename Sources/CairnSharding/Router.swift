@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnQuery
+import CairnScheduling
 
 /// Carries out the commands of clients: finds out which groups a command concerns, asks them, and puts their answers
 /// together as MongoDB would have answered.
@@ -7,7 +8,7 @@ import CairnQuery
 /// The router itself only wires its parts together and hands each command to one of them. A part is given the parts
 /// below it, and none knows the router.
 ///
-/// It holds no socket, clock or thread: groups are reached through a ``GroupGateway``, time through a ``RouterClock``.
+/// It holds no socket, clock or thread: groups are reached through a ``GroupGateway``, time through a ``Scheduler``.
 /// One router serves all the connections of one event loop, whose commands interleave at every `await`; it is used by
 /// nobody else, so its state needs no lock. Commands of one connection may overlap; a driver sends them one by one.
 ///
@@ -40,8 +41,8 @@ public final class Router {
     ///   - random: seeds ids of objects, cursors and sessions, which must differ between routers; unpredictable in
     ///     production, since whoever guesses a cursor's id could read it.
     public init(
-        layout: ClusterLayout, gateway: any GroupGateway, clock: any RouterClock,
-        options: RouterOptions = RouterOptions(), workers: (any ReaderPool)? = nil,
+        layout: ClusterLayout, gateway: any GroupGateway, clock: any Scheduler,
+        options: RouterOptions = RouterOptions(), workers: (any Workers)? = nil,
         random: @escaping () -> UInt64
     ) {
         self.options = options

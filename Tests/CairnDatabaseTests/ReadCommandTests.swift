@@ -66,6 +66,7 @@ import Testing
 
     @Test func C25_aBatchOfACursorThatIsClosedMeanwhileIsNotTheEndOfTheData() throws {
         var options = GroupDatabaseOptions()
+        options.argumentBytesAtOnce = 0
         options.stepsOfShortReads = 10
         let group = try TestGroup(options: options)
         try group.start()
@@ -73,7 +74,7 @@ import Testing
         let find = group.request(.find, ["sort": ["a": 1], "batchSize": 5])
         guard
             case .deferred(let short) = group.database.evaluate(
-                find, group.context, mode: .cacheOnly, isElsewhere: true
+                find, group.context, mode: .cacheOnly
             ).outcome, let long = group.database.longRead(of: short.run()),
             case .reply(let first)? = group.database.conclude(long.run(), group.context),
             let cursor = first.body["cursor"],

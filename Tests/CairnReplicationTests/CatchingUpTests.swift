@@ -8,7 +8,7 @@ import Testing
         let cluster = try SimulatedCluster(seed: 1, groups: 4) { $0.raft.committedBytesMax = 1 }
         try #require(try cluster.run { cluster.hasAllLeaders })
         let host = try #require(cluster.nodes[0].host)
-        host.isTurnOver = { true }
+        host.isSliceSpent = { true }
         try cluster.load(milliseconds: 20, writesPerMillisecond: 8)
         let applied = { host.replicas.map { $0.stateMachine.appliedIndex } }
         var served: Set<Int> = []
@@ -84,9 +84,9 @@ import Testing
     }
 
     /// The most bytes that go to a follower that catches up within one millisecond.
-    private func largestBurst(catchUpBytes: Int, isTurnOver: Bool) throws -> Int {
+    private func largestBurst(catchUpBytes: Int, isSliceSpent: Bool) throws -> Int {
         let (cluster, leader, behind) = try cluster(withLearner: false) { $0.raft.catchUpBytesMax = catchUpBytes }
-        leader.host?.isTurnOver = { isTurnOver }
+        leader.host?.isSliceSpent = { isSliceSpent }
         var bytes: [UInt64: Int] = [:]
         cluster.tap = { [unowned cluster] flight in
             if flight.to == behind { bytes[cluster.now, default: 0] += flight.frame.count }
@@ -100,9 +100,9 @@ import Testing
     }
 
     @Test func F12_aFollowerThatIsBehindGetsTheLogInSlices() throws {
-        #expect(try largestBurst(catchUpBytes: .max, isTurnOver: false) > 200_000)
-        #expect(try largestBurst(catchUpBytes: .max, isTurnOver: true) < 50_000)
-        #expect(try largestBurst(catchUpBytes: 20_000, isTurnOver: false) < 50_000)
+        #expect(try largestBurst(catchUpBytes: .max, isSliceSpent: false) > 200_000)
+        #expect(try largestBurst(catchUpBytes: .max, isSliceSpent: true) < 50_000)
+        #expect(try largestBurst(catchUpBytes: 20_000, isSliceSpent: false) < 50_000)
     }
 
     @Test(arguments: [(100_000, true, 1), (1_000_000, true, 0), (100_000, false, 0)])

@@ -34,7 +34,7 @@ import Testing
     }
 
     @Test(arguments: [false, true])
-    func aLeaderThatHangsIsReplacedWhateverItsDeputySays(isQuiet: Bool) throws {
+    func aLeaderThatHangsIsReplacedWhateverItsWatchdogSays(isQuiet: Bool) throws {
         for seed in SimulatedCluster.seeds(5) {
             let (cluster, leader) = try makeCluster(seed: seed, isQuiet: isQuiet)
             leader.isHeld = true

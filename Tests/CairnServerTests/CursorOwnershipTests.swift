@@ -3,6 +3,7 @@ import CairnDatabase
 import CairnQuery
 import CairnRaft
 import CairnReplication
+import CairnScheduling
 import Testing
 
 @testable import CairnSharding
@@ -85,12 +86,12 @@ import Testing
 
     @Test func manyCursorsEndAtOnceAndTheirGroupsAreToldInTurns() async throws {
         for number in 1...100 { _ = try open(["find": "stones", "lsid": .document(session(1))], at: Int64(number)) }
-        clock.isTurnOver = true
+        clock.isSliceSpent = true
         await router.closeCursorsInTurns(ofSessions: nil) { _ in true }
         #expect(router.openCursors == 0 && gateway.calls == 1)
         clock.takeNextTurn()
         #expect(gateway.calls == 2)
-        clock.isTurnOver = false
+        clock.isSliceSpent = false
         clock.takeNextTurn()
         #expect(gateway.calls == 100 && clock.waiting.isEmpty)
     }
@@ -98,12 +99,12 @@ import Testing
     @Test func idleCursorsEndInTurnsAndOneThatIsUsedMeanwhileStays() throws {
         for number in 1...100 { _ = try open(["find": "stones", "lsid": .document(session(UInt8(number)))]) }
         clock.nanoseconds += 31 * 60 * Self.second
-        clock.isTurnOver = true
+        clock.isSliceSpent = true
         router.tick()
         #expect(router.openCursors == 99)
         let used = try #require(router.cursors.table.sessionIDs.first)
         router.noteUse(ofSession: used)
-        clock.isTurnOver = false
+        clock.isSliceSpent = false
         clock.takeNextTurn()
         #expect(router.openCursors == 1 && router.cursors.table.sessionIDs == [used])
     }
@@ -145,13 +146,13 @@ import Testing
     }
 }
 
-private final class TestClock: RouterClock {
+private final class TestClock: Scheduler {
     var nanoseconds: UInt64 = 1_000
     var wallMilliseconds: Int64 = 5_000
-    var isTurnOver = false
+    var isSliceSpent = false
     private(set) var waiting: [() -> Void] = []
     func schedule(afterNanoseconds delay: UInt64, _ work: @escaping () -> Void) {}
-    func afterOthers(_ work: @escaping () -> Void) { waiting.append(work) }
+    func yield(_ work: @escaping () -> Void) { waiting.append(work) }
     func takeNextTurn() { for work in exchange(&waiting, with: []) { work() } }
 }
 

@@ -2,6 +2,7 @@ import NIOCore
 import NIOEmbedded
 import Testing
 
+@testable import CairnScheduling
 @testable import CairnServer
 
 @Suite struct LongAnswersTests {
@@ -10,21 +11,21 @@ import Testing
         let channel = EmbeddedChannel()
         let connection: ClientConnection
         let long = (0..<4 * LongAnswers.pieceBytes).map { UInt8($0 % 251) }
-        private let turns: LoopTurns
+        private let scheduler: LoopScheduler
 
         init() throws {
             channel.connect(to: try SocketAddress(ipAddress: "127.0.0.1", port: 1), promise: nil)
-            turns = LoopTurns(eventLoop: channel.eventLoop, histogram: HoldHistogram())
+            scheduler = LoopScheduler(eventLoop: channel.eventLoop)
             connection = ClientConnection(id: ConnectionID(rawValue: 1), channel: channel)
             connection.append([1])
-            connection.send(LongAnswers.pieces(of: [long[...]]), in: turns) {}
+            connection.send(LongAnswers.pieces(of: [long[...]]), in: scheduler) {}
             connection.append([2])
             connection.finish()
         }
 
         /// What has left by the end of the next turn.
         func turn() throws -> [UInt8] {
-            channel.embeddedEventLoop.advanceTime(by: turns.firstDelay)
+            channel.embeddedEventLoop.advanceTime(by: scheduler.resumeDelay)
             connection.writabilityChanged()
             var bytes: [UInt8] = []
             while let sent = try channel.readOutbound(as: ByteBuffer.self) { bytes += sent.readableBytesView }

@@ -86,54 +86,15 @@ struct JointReadTests {
         }
     }
 
-    @Test func F08_aHerdSharesFewRounds() async throws {
+    @Test func F08_readsThatComeTogetherShareOneRound() async throws {
         try await fill(6)
-        cluster.clock.isBesideHerd = true
-        cluster.clock.nanosecondsOfReading = 100_000
-        let count = 120
-        // Half of them come at once, and the others one by one while those are read.
-        var arrivals: UInt64 = 0
-        cluster.delays = { request, _ in
-            guard !request.groups.isEmpty else { return nil }
-            arrivals += 1
-            return arrivals <= 60 ? nil : (arrivals - 60) * 1_000_000
-        }
         let find = ClientCommand(
             name: "find", database: "test", body: ["find": "things", "sort": ["c": -1], "limit": 1], sequences: [],
             session: nil)
-        for reply in try await cluster.runTogether(Array(repeating: find, count: count)) {
+        for reply in try await cluster.runTogether(Array(repeating: find, count: 120)) {
             #expect(reply["cursor"]?.asDocument?["firstBatch"]?.asArray?.map { $0.asDocument?["c"] } == [.int32(5)])
         }
-        #expect(observed.joint == count && observed.closed <= 6 * 10)
-    }
-
-    @Test func F08_aReadBehindItsOwnCollectionDoesNotWaitForAnothersHerd() async throws {
-        try await fill(6)
-        _ = try await cluster.insert("others", [["c": 1]])
-        let clock = cluster.clock
-        (clock.isBesideHerd, clock.nanosecondsOfReading) = (true, 100_000)
-        let names = [Value](repeating: "things", count: 200) + [Value](repeating: "others", count: 41)
-        var arrivals = 0
-        cluster.delays = { request, _ in
-            guard !request.groups.isEmpty else { return nil }
-            arrivals += 1
-            return arrivals == names.count ? 20_000_000 : nil
-        }
-        var closings: [UInt64] = []
-        cluster.onRequest = { request, _ in
-            if request.operation == .closeVersion { closings.append(clock.nanoseconds) }
-        }
-        let replies = try await cluster.runTogether(
-            names.map {
-                ClientCommand(
-                    name: "find", database: "test", body: ["find": $0, "sort": ["c": -1], "limit": 1], sequences: [],
-                    session: nil)
-            })
-        #expect(replies.allSatisfy { $0["ok"] == 1.0 })
-        try #require(closings.count == 2 * 6)
-        // Lanes take turns, so the 40 ahead of the late one are done after a third of the time.
-        let percent = 100 * (closings[6] - closings[0]) / (clock.nanoseconds - closings[0])
-        #expect((20..<60).contains(percent))
+        #expect(observed.joint == 120 && observed.closed == 6)
     }
 
     @Test func findWhatAnIndexWithArraysInOneGroupHides() async throws {

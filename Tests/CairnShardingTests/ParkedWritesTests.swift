@@ -30,10 +30,9 @@ import Testing
             try group.settle()
         }
         clock.nanosecondsOfReading = 10_000
-        clock.isBesideHerd = true
+        (clock.isSliceSpent, clock.timeSliceNanoseconds) = (true, 250_000)
         for id in 0..<herd { insert(id, into: hot) }
-        clock.isTurnOver = false
-        try group.settle()
+        clock.isSliceSpent = false
     }
 
     private func insert(_ id: Int, into collection: CollectionID) {
@@ -41,38 +40,24 @@ import Testing
         group.replica.execute(request) { if case .success = $0 { self.written.append(id) } else { self.refused += 1 } }
     }
 
-    /// - Returns: how many turns it took.
-    @discardableResult
-    private func finish() throws -> Int {
-        var turns = 0
-        while clock.advanceToNextTimer() {
-            try group.settle()
-            turns += 1
-        }
-        return turns
-    }
-
-    @Test func F10_aHerdHasOneShareInATurnAndManySharesInALogEntry() throws {
-        for _ in 0..<10 { group.replica.flush() }
-        #expect(group.replica.room.countForTerm > herd - 10)
+    @Test func F10_aFlushEvaluatesOneTimeSliceOfThemAndAllKeepTheirOrder() throws {
         let before = group.proposals
+        group.replica.flush()
+        #expect(group.replica.room.waitsForTerm)
         insert(herd, into: hot)
-        let turns = try finish()
+        try group.settle()
         #expect(written == Array(0...herd))
-        #expect(group.proposals - before > 1 && group.proposals - before < turns / 10)
-        #expect(group.replica.isIdle)
+        #expect(group.proposals - before > 1 && group.replica.isIdle)
     }
 
-    @Test func F10_aWriteToAnotherCollectionWaitsNeitherForTheHerdNorForItsEntry() throws {
-        #expect(clock.advanceToNextTimer() && group.replica.gathersHerd)
+    @Test func F10_aWriteToAnotherCollectionDoesNotWaitForAllOfThem() throws {
         insert(-1, into: other)
         try group.settle()
-        #expect(written.last == -1 && written.count < 20)
-        try finish()
+        #expect(try #require(written.firstIndex(of: -1)) < herd / 4)
     }
 
     @Test func F10_allOfAHerdHearThatTheOfficeIsLostAndTheNextTermTakesWrites() throws {
-        #expect(clock.advanceToNextTimer() && group.replica.gathersHerd)
+        group.replica.flush()
         try group.loseOffice(losingEntries: true)
         #expect(written.count + refused == herd && refused > 0)
         try group.becomeLeader()

@@ -256,7 +256,7 @@ def test_a_removed_node_says_why_it_ends_to_a_log_that_is_read_late(own_cluster,
         try:
             undismissed = time.monotonic()
             end = undismissed + 60
-            # Its loop and its deputy each hear it from two peers, and both end the process.
+            # Its loop and its watchdog each hear it from two peers, and both end the process.
             while sum("node 4 was removed" in log_of(cluster, number) for number in (1, 2, 3)) < 2:
                 undismissed = time.monotonic()
                 in_time(undismissed < end, "no two peers turn the node away")

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnScheduling
 import CairnWire
 import Glibc
 import NIOConcurrencyHelpers

@@ -1,9 +1,10 @@
+import CairnScheduling
 import CairnSharding
 import Glibc
 import NIOCore
 
 /// The clocks of a client's event loop.
-public final class ClientClock: RouterClock {
+public final class ClientClock: Scheduler {
     private let eventLoop: any EventLoop
 
     public init(eventLoop: any EventLoop) { self.eventLoop = eventLoop }

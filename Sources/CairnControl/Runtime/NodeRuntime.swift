@@ -4,6 +4,7 @@ import CairnProtocol
 import CairnQuery
 import CairnReplica
 import CairnReplication
+import CairnScheduling
 import CairnSharding
 import Logging
 
@@ -17,7 +18,7 @@ package final class NodeRuntime {
 
     private let settings: ControlSettings
     private let platform: any NodePlatform
-    private let clock: any RouterClock
+    private let clock: any Scheduler
     private let router: Router
     private let host: GroupHost
     private let replicas: ReplicaTable
@@ -30,7 +31,7 @@ package final class NodeRuntime {
     ///
     /// - Throws: what keeps a replica from being opened.
     package init(
-        _ settings: ControlSettings, platform: any NodePlatform, clock: any RouterClock, router: Router,
+        _ settings: ControlSettings, platform: any NodePlatform, clock: any Scheduler, router: Router,
         host: GroupHost, replicas: ReplicaTable, folders: ReplicaFolders
     ) throws {
         self.settings = settings

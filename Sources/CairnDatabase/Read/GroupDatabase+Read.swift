@@ -6,9 +6,8 @@ import CairnStorage
 extension GroupDatabase {
     /// - Parameters:
     ///   - mode: with `cacheOnly`, what memory cannot answer soon is deferred.
-    ///   - isElsewhere: whether a query is deferred in any case, but for the shortest.
     func read(
-        _ request: GroupRequest, _ context: EvaluationContext, _ mode: ReadMode, isElsewhere: Bool,
+        _ request: GroupRequest, _ context: EvaluationContext, _ mode: ReadMode,
         _ course: inout Course
     ) throws -> Evaluation {
         switch request.operation {
@@ -73,7 +72,7 @@ extension GroupDatabase {
         }
         if mode == .any { return answer(try reply(to: query, with: query.run())) }
         let isTriedFirst =
-            !isElsewhere && !request.operation.scansEverything && request.body.byteCount <= options.argumentBytesAtOnce
+            !request.operation.scansEverything && request.body.byteCount <= options.argumentBytesAtOnce
         if isTriedFirst, let result = try query.runInMemory() {
             return answer(try reply(to: query, with: result))
         }

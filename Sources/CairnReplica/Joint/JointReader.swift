@@ -1,6 +1,7 @@
 public import CairnDatabase
 import CairnQuery
 import CairnReplication
+import CairnScheduling
 import CairnStorage
 
 /// Carries out reads of several groups on the replicas of one node, whoever leads them (``JointRead``).
@@ -14,8 +15,8 @@ import CairnStorage
 public final class JointReader {
     private unowned let leaders: any GroupLeaders
     private weak var replicas: (any LocalReplicas)?
-    private let clock: any RouterClock
-    private let readers: (any ReaderPool)?
+    private let clock: any Scheduler
+    private let readers: (any Workers)?
 
     private var waiting: [Waiting] = []
     /// Reads that have their version and have not begun. Those of all rounds have one share of the loop together.
@@ -24,17 +25,11 @@ public final class JointReader {
     private var isReading = false
     /// Whether a round is under way, or about to begin.
     private var isAsking = false
-    /// Whether one of those that wait has no reads of its collection ahead of it.
-    private var hasNewcomer = false
-    /// The collections of the others that wait.
-    private var collectionsBehind: Set<CollectionID> = []
     /// The newest version that a leader had, when that was newer than what it was to close.
     private var newest = Version(rawValue: 0)
 
     /// Reads that have not begun; one more is refused, and its router asks the groups.
     private static let waitingMax = 10_000
-    /// So many reads of a herd keep the loop busy while a round is under way.
-    private static let dueForRound = 32
     /// How long a round may take. Who waited in vain asks the leaders, which have more patience.
     private static let patienceNanoseconds: UInt64 = 100_000_000
     /// Long enough for the loop to look at its connections.
@@ -77,7 +72,7 @@ public final class JointReader {
     ///   - leaders: closes versions with them.
     ///   - readers: where reads go that have to wait for the disk; without, they are waited for.
     public init(
-        leaders: any GroupLeaders, replicas: any LocalReplicas, clock: any RouterClock, readers: (any ReaderPool)?
+        leaders: any GroupLeaders, replicas: any LocalReplicas, clock: any Scheduler, readers: (any Workers)?
     ) {
         self.leaders = leaders
         self.replicas = replicas
@@ -99,8 +94,7 @@ public final class JointReader {
             }
         }
         waiting.append(Waiting(request: request, completion: completion))
-        if due.hasLane(request.collection) { collectionsBehind.insert(request.collection) } else { hasNewcomer = true }
-        guard !isAsking, wantsRound else { return }
+        guard !isAsking else { return }
         isAsking = true
         // Once all that has arrived with this turn of the loop is here.
         clock.schedule(afterNanoseconds: 0) { [weak self] in self?.begin() }
@@ -108,15 +102,9 @@ public final class JointReader {
 
     // MARK: - Rounds
 
-    /// A herd's reads gain nothing by a version while many are ahead of them, and each round is work for all leaders.
-    private var wantsRound: Bool {
-        !waiting.isEmpty && (hasNewcomer || due.count <= Self.dueForRound || !clock.hasHerd(at: clock.nanoseconds))
-    }
-
     private func begin() {
-        isAsking = wantsRound
+        isAsking = !waiting.isEmpty
         guard isAsking else { return }
-        (hasNewcomer, collectionsBehind) = (false, [])
         let round = Round(waiting, deadline: clock.nanoseconds + Self.patienceNanoseconds)
         waiting = []
         closeVersion(for: round)
@@ -183,15 +171,10 @@ public final class JointReader {
     /// took, or a busy loop would leave them one in each turn.
     private func pause() {
         let began = clock.nanoseconds
-        // A timer would come between any two steps of another request.
-        if clock.hasHerd(at: began) {
-            return clock.afterOthers { [self] in read(forNanoseconds: clock.share(at: began)) }
-        }
         let goOn = { [self] in
-            let now = clock.nanoseconds
-            read(forNanoseconds: min(now &- began, clock.share(at: now)))
+            read(forNanoseconds: min(clock.nanoseconds &- began, clock.timeSliceNanoseconds))
         }
-        guard !clock.isTurnOver else { return clock.afterOthers(goOn) }
+        guard !clock.isSliceSpent else { return clock.yield(goOn) }
         clock.schedule(afterNanoseconds: Self.pauseNanoseconds, goOn)
     }
 
@@ -200,14 +183,10 @@ public final class JointReader {
         let began = clock.nanoseconds
         var now = began
         while let next = due.popNext(now: now) {
-            let collection = next.read.request.collection
-            if collectionsBehind.contains(collection), !due.hasLane(collection) { hasNewcomer = true }
             carryOut(next.read, next.shares.filter { next.read.request.groups.contains($0.group) }, at: next.version)
-            clock.noteStep(since: now, waiting: due.count + waiting.count)
             now = clock.nanoseconds
             if now &- began >= time { break }
         }
-        if !isAsking { begin() }
         isReading = !due.isEmpty
         if isReading { pause() }
     }
@@ -226,9 +205,8 @@ public final class JointReader {
         } catch {
             return completion(.failure(error))
         }
-        let isElsewhere = readers?.takesOver() ?? false
-        if !isElsewhere, let answer = read.runBriefly() { return completion(answer.result) }
+        if let answer = read.runBriefly() { return completion(answer.result) }
         guard let readers else { return completion(read.run().result) }
-        readers.run({ read.run() }) { completion($0.result) }
+        readers.submit(.bulk, { read.run() }) { completion($0.result) }
     }
 }

@@ -8,7 +8,7 @@ public protocol LocalReplicas: AnyObject {
     /// are named.
     ///
     /// `completion` is called once, on the caller's loop, perhaps before this returns: with nil when the node does not
-    /// have one of them, or when one has not come so far by `deadline` (of ``RouterClock/nanoseconds``) or a second
+    /// have one of them, or when one has not come so far by `deadline` (of ``Scheduler/nanoseconds``) or a second
     /// later.
     func shares(
         of wanted: [(group: GroupID, through: Version)], deadline: UInt64, completion: @escaping ([GroupShare]?) -> Void

@@ -11,7 +11,7 @@ extension GroupHost {
             beginReadRound(replica)
             // A follower that catches up has much to apply. It goes on in a later turn, so that the heartbeats and
             // votes of other groups wait for one share only.
-            if replica.hasReady, isTurnOver() {
+            if replica.hasReady, isSliceSpent() {
                 replica.hadItsShare = true
                 return markDirty(replica)
             }

@@ -40,7 +40,7 @@ public final class GroupHost {
     public internal(set) var space: DiskSpace
     /// Whether the loop has worked for so long that the rest has to wait for its next turn; a shell with a clock says
     /// so.
-    public var isTurnOver: () -> Bool = { false }
+    public var isSliceSpent: () -> Bool = { false }
     /// Whether all peers can read the promise in an answer to a heartbeat. Older ones would refuse the frame.
     public var peersReadPromises = true
     /// Whether this node should not lead: it hands its offices over, and declines those that it is offered.
@@ -317,7 +317,7 @@ public final class GroupHost {
                 }
                 if replica.isBehind {
                     // After a restart all groups have much to apply: they take turns, at least one in each.
-                    if hasServedBehind, isTurnOver() {
+                    if hasServedBehind, isSliceSpent() {
                         passedOver.append(replica)
                         continue
                     }

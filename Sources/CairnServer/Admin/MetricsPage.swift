@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnReplication
+import CairnScheduling
 import CairnStorage
 
 /// The node's numbers in the text format of Prometheus.
@@ -27,7 +28,7 @@ enum MetricsPage {
             "How long the event loop worked between two looks at its sockets: everybody else waited as long.",
             bounds: HoldHistogram.bounds,
             node.loops.map { loop in
-                let (cumulative, seconds) = loop.turns.reading
+                let (cumulative, seconds) = loop.iterations.reading
                 return ("loop=\"\(loop.index)\"", cumulative, seconds)
             })
         page.add(

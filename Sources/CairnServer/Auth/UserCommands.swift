@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnQuery
+import CairnScheduling
 import CairnSecurity
 import CairnSharding
 
@@ -61,7 +62,7 @@ enum UserCommands {
         let isFirst = node.isStranger(on: connection)
         let (body, database) = (invocation.body, BSONString(invocation.database))
         let iterations = node.shared.configuration.passwordIterations
-        let command = try await LargeMessages.apart {
+        let command = try await WorkerPools.offload {
             Result {
                 var command = try DirectoryCommand(verb, body, in: database)
                 try command.derive(iterations: iterations, random: NodeLoop.randomBytes)
@@ -98,7 +99,7 @@ enum UserCommands {
             if let failure = await node.readUsers(isUrgent: false, until: limit) { throw failure }
             let directory = node.shared.users.directory
             guard invocation.body["filter"] != nil else {
-                return try await LargeMessages.apart { Result { try query.reply(from: directory) } }.get()
+                return try await WorkerPools.offload { Result { try query.reply(from: directory) } }.get()
             }
             // It may take as long as any query, and large messages must not wait for it.
             return try await node.startedRouter.apart(until: limit) { () throws(QueryError) in

@@ -144,7 +144,7 @@ enum DiagnosticCommands {
             work.reduce(0) { $0 + $1.engine.statistics.levels.reduce(0) { $0 + Int64(clamping: $1.bytes) } }
         }
         let before = tableBytes()
-        try await node.shared.longQueryThreads.runIfActive { [work] in
+        try await node.shared.workers.run(.unbounded(.reads)) { [work] in
             for (engine, collection) in work { try engine.compact(collection) }
         }
         return ["bytesFreed": .int64(before - tableBytes()), "ok": .double(1)]

@@ -1,4 +1,5 @@
 import CairnClient
+import CairnScheduling
 import CairnSecurity
 import CairnBSON
 import CairnClient
@@ -64,7 +65,7 @@ enum GroupCallCommand {
                     if let connection = loop.sessions.connections[id] { loop.write(bytes, to: connection) }
                 }
             }
-            LargeMessages.apart {
+            WorkerPools.offload {
                 let pieces = LongAnswers.pieces(of: [encode(answer, to: request, numbered: answerID)[...]])
                 loop.onLoop { loop in
                     if let connection = loop.sessions.connections[id] { loop.write(pieces, to: connection) }

@@ -1,3 +1,4 @@
+import CairnScheduling
 import CairnSecurity
 import CairnBSON
 import CairnQuery
@@ -49,7 +50,7 @@ enum InventoryCommands {
         let existing = try? await node.startedRouter.collectionNames(patience: 2_000_000_000)
         var ofLoops: [CollectionUses] = []
         for loop in node.siblings { ofLoops.append(await loop.collectionUses) }
-        return await LargeMessages.apart { [ofLoops] in
+        return await WorkerPools.offload { [ofLoops] in
             var uses = CollectionUses()
             for ofLoop in ofLoops { uses.add(ofLoop) }
             var totals = DocumentBuilder()

@@ -1,3 +1,4 @@
+import CairnScheduling
 import CairnSecurity
 import CairnBSON
 import CairnQuery
@@ -55,7 +56,7 @@ enum OperationCommands {
     private static func currentOp(_ invocation: Invocation, _ node: isolated NodeLoop) async throws -> Document {
         let body = invocation.body
         let isLong = body.byteCount > ClientMessage.bytesAtOnce
-        let conditions = isLong ? await LargeMessages.apart { filter(in: body) } : filter(in: body)
+        let conditions = isLong ? await WorkerPools.offload { filter(in: body) } : filter(in: body)
         let idleConnections = invocation.body["$all"]?.isTruthy == true
         let own = node.heldAccount(on: invocation.connection).flatMap {
             invocation.body["$ownOps"]?.isTruthy == true ? [$0.name].value(.user) : nil
@@ -68,7 +69,7 @@ enum OperationCommands {
             }
         }
         let matched = try await node.router?.matching(conditions, among: operations) ?? []
-        return await LargeMessages.apart {
+        return await WorkerPools.offload {
             ["inprog": .array(BSONArray(fitting(matched).map(Value.document))), "ok": 1.0]
         }
     }
@@ -111,7 +112,7 @@ extension NodeLoop {
     ///   - idleCursors: whether cursors follow that wait for their client's next `getMore`.
     func currentOperations(idleConnections: Bool = false, idleCursors: Bool = false) async -> [Document] {
         let host = "\(shared.configuration.address.client)"
-        var operations = await clock.compactMapInTurns(Array(sessions.connections.values)) {
+        var operations = await clock.compactMapYielding(Array(sessions.connections.values)) {
             $0.current != nil || idleConnections ? describe($0) : nil
         }
         operations += await router?.openTransactions(host: host) ?? []

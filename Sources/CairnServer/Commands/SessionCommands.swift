@@ -1,3 +1,4 @@
+import CairnScheduling
 import CairnSecurity
 import CairnBSON
 import CairnQuery
@@ -38,7 +39,7 @@ enum SessionCommands {
                 let ids = try await sessions(invocation)
                 let user = invocation.connection.login.account?.name
                 for (number, share) in SessionSelection(ids: ids, of: nil).shares.enumerated() {
-                    if number > 0 { await node.clock.waitForOthers() }
+                    if number > 0 { await node.clock.yield() }
                     for loop in node.siblings { await loop.noteUse(ofSessions: share.ids ?? [], by: user) }
                 }
                 return ["ok": .double(1)]
@@ -78,14 +79,14 @@ enum SessionCommands {
         _ selections: [SessionSelection], _ invocation: Invocation, _ node: isolated NodeLoop
     ) async throws -> Document {
         for selection in selections { await node.endSessionsOfNode(selection, besides: invocation.connection.id) }
-        let requests = await LargeMessages.apart { selections.flatMap(\.shares).map(\.request) }
+        let requests = await WorkerPools.offload { selections.flatMap(\.shares).map(\.request) }
         try await node.startedRouter.askOtherNodes(requests, to: "end the sessions")
         return ["ok": .double(1)]
     }
 
     private static func killAll(_ invocation: Invocation, _ node: isolated NodeLoop) async throws -> Document {
         let argument = invocation.body.first?.value
-        let names = try await LargeMessages.apart { Result { Set<Name?>(try users(in: argument)) } }.get()
+        let names = try await WorkerPools.offload { Result { Set<Name?>(try users(in: argument)) } }.get()
         return try await kill([SessionSelection(ids: nil, of: names.isEmpty ? nil : names)], invocation, node)
     }
 
@@ -120,7 +121,7 @@ enum SessionCommands {
             throw QueryError(.typeMismatch, "\(invocation.name) takes an array of session ids")
         }
         guard invocation.body.byteCount > LargeMessages.byteCount else { return try ids(of: sessions) }
-        return try await LargeMessages.apart { Result { try ids(of: sessions) } }.get()
+        return try await WorkerPools.offload { Result { try ids(of: sessions) } }.get()
     }
 
     private static func ids(of sessions: BSONArray) throws -> [Binary] { try sessions.map { try id(of: $0) } }

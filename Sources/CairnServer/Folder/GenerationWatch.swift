@@ -1,4 +1,5 @@
 import CairnReplication
+import CairnScheduling
 
 /// Counts the generations of a node's folder, so that peers know an older copy of it for what it is.
 ///
@@ -28,7 +29,7 @@ struct GenerationWatch: Sendable {
                 batches > countedBatches && (Task.isCancelled || due <= .now) && peers.levels.level >= .safeguards
                 && peers.wasAdmitted && !standing.isAside
             // What cannot be written is not told, and the next look tries again.
-            let isWritten = await LargeMessages.apart { [acquaintances] in
+            let isWritten = await WorkerPools.offload { [acquaintances] in
                 (try? acquaintances.rememberGenerations(advancing: advances)) != nil
             }
             if advances, isWritten {

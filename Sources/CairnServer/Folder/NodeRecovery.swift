@@ -2,6 +2,7 @@ import CairnFiles
 import CairnRaft
 import CairnReplica
 import CairnReplication
+import CairnScheduling
 import CairnSharding
 import CairnStorage
 
@@ -176,7 +177,7 @@ private struct SurvivorFolder {
 }
 
 /// The time of somebody who waits for nothing.
-private final class StoppedClock: RouterClock {
+private final class StoppedClock: Scheduler {
     let nanoseconds: UInt64 = 0
     let wallMilliseconds: Int64 = 0
     func schedule(afterNanoseconds delay: UInt64, _ work: @escaping () -> Void) {}

@@ -42,12 +42,6 @@ final class NodeStorage: Sendable {
     private let memory: MemoryBudget
     private let compactionRate: RateLimit?
     private let prepared = PreparedTablets()
-    /// Where reads go that are not answered from memory.
-    private let readers: NIOThreadPool
-    /// Where those go that are about one document.
-    private let lookups: NIOThreadPool
-    /// Where large documents are changed. Their number bounds the memory of that.
-    private let largeWrites = NIOThreadPool(numberOfThreads: 3)
     /// Where queries put what does not fit into memory.
     let spill: SpillFolder
     private let logger: Logger
@@ -91,11 +85,6 @@ final class NodeStorage: Sendable {
         let rate = configuration.compactionBytesPerSecond
         compactionRate = rate > 0 ? RateLimit(bytesPerSecond: rate) : nil
         spill = try SpillFolder(in: "\(configuration.dataDirectory)/spill", fileSystem)
-        readers = NIOThreadPool(numberOfThreads: configuration.readerThreads)
-        readers.start()
-        lookups = NIOThreadPool(numberOfThreads: configuration.readerThreads)
-        lookups.start()
-        largeWrites.start()
     }
 
     /// Opens the folder, or makes it.
@@ -183,12 +172,8 @@ final class NodeStorage: Sendable {
     }
 
     /// The node's reader threads, as a loop uses them.
-    func makeReaders(for loop: isolated NodeLoop) -> LoopReaderPool {
-        LoopReaderPool(
-            threads: readers, longThreads: loop.shared.longQueryThreads, lookupThreads: lookups,
-            longWriteThreads: loop.shared.longWriteThreads, largeWriteThreads: largeWrites,
-            parsingRoom: loop.shared.parsingOfGroups, parsingRoomOfWrites: loop.shared.parsingOfWrites,
-            eventLoop: loop.eventLoop, clock: loop.clock)
+    func makeReaders(for loop: isolated NodeLoop) -> LoopWorkers {
+        LoopWorkers(loop.shared.workers, eventLoop: loop.eventLoop, clock: loop.clock)
     }
 
     /// Opens the replica of a group, or makes it.
@@ -270,10 +255,6 @@ final class NodeStorage: Sendable {
 
     /// Ends the node's threads; the tablets must be closed already.
     func close() async {
-        // Readers that are at work end by themselves; there is nothing to do about one that does not.
-        try? await readers.shutdownGracefully()
-        try? await lookups.shutdownGracefully()
-        try? await largeWrites.shutdownGracefully()
         writer.stop()
         lock.release()
     }

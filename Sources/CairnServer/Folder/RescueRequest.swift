@@ -1,6 +1,7 @@
 import CairnBSON
 import CairnFiles
 import CairnQuery
+import CairnScheduling
 import CairnSecurity
 import Logging
 
@@ -41,9 +42,9 @@ public struct RescueRequest: Sendable {
         var lastProblem: String?
         while (try? await Task.sleep(for: .seconds(1))) != nil {
             do {
-                guard let user = try await LargeMessages.apart({ Result { try read() } }).get() else { continue }
+                guard let user = try await WorkerPools.offload({ Result { try read() } }).get() else { continue }
                 try await loop.rescue(user)
-                try await LargeMessages.apart { Result { try remove() } }.get()
+                try await WorkerPools.offload { Result { try remove() } }.get()
             } catch {
                 guard exchange(&lastProblem, with: "\(error)") != "\(error)" else { continue }
                 loop.shared.logger.error("a user cannot be rescued", metadata: ["reason": "\(error)"])

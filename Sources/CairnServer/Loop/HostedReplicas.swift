@@ -3,6 +3,7 @@ import CairnDatabase
 import CairnRaft
 import CairnReplica
 import CairnReplication
+import CairnScheduling
 import Logging
 import NIOCore
 
@@ -58,12 +59,9 @@ final class HostedReplicas {
     func execute(
         _ request: GroupRequest, in group: GroupID, completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
     ) {
-        // A read that memory answers is over before a share could begin.
-        let completion =
-            request.operation.isWrite ? clock.turns.givePrecedence(to: request, in: group, completion) : completion
         // Writes wait for their turn in their group.
-        if !request.operation.isWrite, clock.turns.mustPutOff(in: Lane(request)) {
-            return clock.turns.putOff(in: Lane(request)) { [self] in start(request, in: group, completion) }
+        if !request.operation.isWrite, clock.scheduler.mustDefer(in: Lane(request)) {
+            return clock.scheduler.deferStep(in: Lane(request)) { [self] in start(request, in: group, completion) }
         }
         start(request, in: group, completion)
     }
@@ -81,7 +79,7 @@ final class HostedReplicas {
     /// Raft messages or a piece of a snapshot, already known to be for groups of this loop or for all.
     func receive(_ frame: ArraySlice<UInt8>, from peer: NodeID, over channel: PeerChannel) {
         let now = clock.nanoseconds
-        clock.turns.begin(now: now)
+        clock.scheduler.beginWork(at: now)
         if let error = host?.receive(frame: frame, from: peer, over: channel, now: now) {
             logger.warning(
                 "a peer's frame was refused", metadata: ["peer": "\(peer.rawValue)", "reason": "\(error)"])
@@ -119,7 +117,7 @@ final class HostedReplicas {
         loop.execute { [self] in
             flushScheduled = false
             // Timers and other threads may ask for one flush after the other.
-            if goesOnAfterOthers, clock.turns.isOverdue(now: clock.nanoseconds) { return }
+            if goesOnAfterOthers, clock.scheduler.isOverdue() { return }
             flush()
         }
     }
@@ -132,7 +130,7 @@ final class HostedReplicas {
         for _ in 0..<2 {
             guard flushOnce(host) else { return }
             // More than a turn has time for: sockets and timers first.
-            if clock.isTurnOver { return goOnAfterOthers() }
+            if clock.isSliceSpent { return goOnAfterOthers() }
         }
         setNeedsFlush()
     }
@@ -149,7 +147,7 @@ final class HostedReplicas {
     private func goOnAfterOthers() {
         guard !goesOnAfterOthers else { return }
         goesOnAfterOthers = true
-        clock.turns.afterOthers(givingWay: false) { [self] in
+        clock.scheduler.yield { [self] in
             goesOnAfterOthers = false
             flush()
         }

@@ -7,6 +7,7 @@ import CairnQuery
 import CairnRaft
 import CairnReplica
 import CairnReplication
+import CairnScheduling
 import CairnSharding
 import CairnStorage
 import DequeModule
@@ -25,8 +26,8 @@ actor NodeLoop: LoopActor {
     /// The loop's place among those of the node.
     nonisolated let index: Int
     nonisolated let shared: NodeShared
-    /// How long the turns of the loop took.
-    nonisolated let turns = HoldHistogram()
+    /// How long the iterations of the loop took.
+    nonisolated let iterations = HoldHistogram()
     /// Those of its router.
     nonisolated let openSessions = OpenSessions()
     /// When its groups were last told the time; the greatest value while they do not need it.
@@ -64,8 +65,8 @@ actor NodeLoop: LoopActor {
         self.index = index
         self.shared = shared
         expirySleepSeconds = shared.configuration.expirySleepSeconds
-        clock = LoopClock(eventLoop: eventLoop, turns: turns)
-        tasks = EventLoopTaskExecutor(eventLoop) { LoopTurns.runOrPutOff(in: .tasks, $0) }
+        clock = LoopClock(eventLoop: eventLoop, histogram: iterations)
+        tasks = EventLoopTaskExecutor(eventLoop) { LoopScheduler.runOrDefer(in: .tasks, $0) }
         sessions = ClientSessions(loop: index)
         replicas = HostedReplicas(eventLoop: eventLoop, clock: clock, logger: shared.logger)
     }
@@ -76,11 +77,7 @@ actor NodeLoop: LoopActor {
     func start(siblings: [NodeLoop], makeGateway: @Sendable (isolated NodeLoop) -> any GroupGateway) {
         self.siblings = siblings
         clock.afterWork = { [unowned self] in assumeIsolated { $0.replicas.setNeedsFlush() } }
-        // The router's short work is to copy long answers. Each thread holds one, so there are no more than cores.
-        let workers = LoopReaderPool(
-            threads: LargeMessages.threads, longThreads: shared.longThreadsOfRouters,
-            boundedWorkThreads: shared.boundedWorkThreads, parsingRoom: shared.parsingOfRouters, eventLoop: eventLoop,
-            clock: clock)
+        let workers = LoopWorkers(shared.workers, eventLoop: eventLoop, clock: clock)
         var options = RouterOptions()
         options.queryMemory = shared.queryMemory
         options.stageMemory = shared.stageMemory
@@ -115,7 +112,7 @@ actor NodeLoop: LoopActor {
         self.transport = transport
         let host = try storage.makeHost(on: self, transport: transport)
         replicas.host = host
-        host.isTurnOver = { [clock] in clock.isTurnOver }
+        host.isSliceSpent = { [clock] in clock.isSliceSpent }
         let logger = shared.logger
         host.onGroupFailure = { error in
             logger.error("a replica has trouble", metadata: ["reason": "\(error)"])
@@ -181,7 +178,7 @@ actor NodeLoop: LoopActor {
     /// Closes the tablets; nothing may use them afterwards.
     func closeGroups() {
         // To write their memtables out holds nobody up: no port is open any more.
-        clock.turns.onLongTurn = { _, _ in }
+        clock.scheduler.monitor.onLongIteration = { _ in }
         replicas.close()
         runtime?.stop()
         (runtime, platform) = (nil, nil)

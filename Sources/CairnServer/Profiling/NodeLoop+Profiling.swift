@@ -59,11 +59,11 @@ extension NodeLoop {
         shared.logger.info("slow operation", metadata: metadata)
     }
 
-    /// All requests of a herd are slow, and a line takes longer than a short request: to log each would make the herd
-    /// slower still.
+    /// On a saturated loop all requests are slow, and a line takes longer than a short request: to log each would make
+    /// the backlog longer still.
     private func leavesOutSlowOperation() -> Bool {
         let now = clock.nanoseconds
-        guard clock.hasHerd(at: now), !sessions.slowLinesInHerd.admit(now: now) else { return false }
+        guard clock.scheduler.isSaturated, !sessions.slowLinesWhileSaturated.admit(now: now) else { return false }
         sessions.slowLinesLeftOut += 1
         return true
     }

@@ -1,6 +1,7 @@
 import CairnBSON
 import CairnClient
 import CairnProtocol
+import CairnScheduling
 import CairnWire
 import DequeModule
 import NIOCore
@@ -52,7 +53,6 @@ final class ClientConnection {
     var isProceeding = false
     /// Whether those have a place in the loop's backlog.
     var isPutOff = false
-    var chain = LoopTurns.Chain()
     /// Whether the client is gone. Writes that it has sent are carried out all the same.
     var isClosed = false
     /// Whether it is closed and still counts against the node's limit.
@@ -129,9 +129,9 @@ final class ClientConnection {
     func append(_ bytes: [UInt8]) { outgoing.writeBytes(bytes) }
 
     /// Sends a long answer, after those that have gathered.
-    func send(_ pieces: [ByteBuffer], in turns: LoopTurns, onProgress: @escaping () -> Void) {
+    func send(_ pieces: [ByteBuffer], in scheduler: LoopScheduler, onProgress: @escaping () -> Void) {
         flush()
-        let queue = longAnswers ?? LongAnswers(for: channel, turns, onProgress: onProgress)
+        let queue = longAnswers ?? LongAnswers(for: channel, scheduler, onProgress: onProgress)
         lastLongAnswers = queue
         for piece in pieces { queue.append(piece) }
     }

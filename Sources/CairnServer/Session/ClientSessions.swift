@@ -12,7 +12,7 @@ final class ClientSessions {
     var traffic = Traffic()
     /// How often it is asked for the plan of an operation that is only logged.
     var planQuestions = SecondQuota(perSecond: 10)
-    var slowLinesInHerd = SecondQuota(perSecond: 20)
+    var slowLinesWhileSaturated = SecondQuota(perSecond: 20)
     /// Since the last slow operation that was logged.
     var slowLinesLeftOut = 0
     /// Collections that had long answers lately: how long the last one was, and when that was.

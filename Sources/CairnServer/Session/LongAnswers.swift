@@ -1,3 +1,4 @@
+import CairnScheduling
 import DequeModule
 import NIOCore
 
@@ -9,9 +10,8 @@ final class LongAnswers {
     static let pieceBytes = 256 << 10
 
     private let channel: any Channel
-    private let turns: LoopTurns
+    private let scheduler: LoopScheduler
     private let onProgress: () -> Void
-    private let readyAt = LoopClock.monotonicNanoseconds
     private var pieces: Deque<(bytes: ByteBuffer, promise: EventLoopPromise<Void>?)> = []
     /// Of the pieces that the channel does not have yet.
     private(set) var byteCount = 0
@@ -23,8 +23,8 @@ final class LongAnswers {
     /// Begins in the next turn, and serves until it ``isEmpty``.
     ///
     /// - Parameter onProgress: called whenever the channel has been given more.
-    init(for channel: any Channel, _ turns: LoopTurns, onProgress: @escaping () -> Void) {
-        (self.channel, self.turns, self.onProgress) = (channel, turns, onProgress)
+    init(for channel: any Channel, _ scheduler: LoopScheduler, onProgress: @escaping () -> Void) {
+        (self.channel, self.scheduler, self.onProgress) = (channel, scheduler, onProgress)
         waitForTurn()
     }
 
@@ -44,7 +44,7 @@ final class LongAnswers {
 
     private func waitForTurn() {
         waitsForTurn = true
-        LoopTurns.paceAnswer(of: readyAt) { [self] in turns.afterOthers(handOver) }
+        scheduler.yield(handOver)
     }
 
     private func handOver() {

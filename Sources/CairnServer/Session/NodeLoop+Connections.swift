@@ -1,6 +1,7 @@
 import CairnBSON
 import CairnClient
 import CairnQuery
+import CairnScheduling
 import CairnSharding
 import CairnWire
 import Logging
@@ -34,7 +35,7 @@ extension NodeLoop {
         sessions.traffic.requests += 1
         sessions.traffic.bytesIn += message.count
         if connection.incoming.take() != nil { connection.adjustReading() }
-        if connection.waiting.isEmpty, connection.isReady, !clock.turns.mustPutOff(in: .arrivals),
+        if connection.waiting.isEmpty, connection.isReady, !clock.scheduler.mustDefer(in: .arrivals),
             takeRoom(for: message, on: connection)
         {
             return begin(message, on: connection)
@@ -81,7 +82,7 @@ extension NodeLoop {
     private func endConnections() -> Bool {
         for connection in sessions.connections.values where !connection.isEnding {
             end(connection)
-            if clock.isTurnOver { break }
+            if clock.isSliceSpent { break }
         }
         return sessions.connections.isEmpty
     }
@@ -99,8 +100,7 @@ extension NodeLoop {
         guard !connection.isProceeding else { return }
         if !connection.waiting.isEmpty {
             connection.isProceeding = true
-            let now = clock.nanoseconds
-            let end = now + clock.turns.share(at: now)
+            let end = clock.nanoseconds + LoopScheduler.timeSliceNanoseconds
             while connection.isReady, let message = connection.waiting.first, takeRoom(for: message, on: connection) {
                 _ = connection.dequeue()
                 begin(message, on: connection)
@@ -119,7 +119,7 @@ extension NodeLoop {
     func proceedInNextTurn(on connection: ClientConnection, in lane: Lane = .pipelined) {
         guard !connection.isPutOff else { return }
         connection.isPutOff = true
-        clock.turns.putOff(in: lane) { [self] in
+        clock.scheduler.deferStep(in: lane) { [self] in
             connection.isPutOff = false
             proceed(on: connection)
         }
@@ -151,7 +151,7 @@ extension NodeLoop {
                 connection.isAnswering = false
                 return
             }
-            let steps = EventLoopTaskExecutor(eventLoop) { LoopTurns.runOrPutOff(in: Lane(request), $0) }
+            let steps = EventLoopTaskExecutor(eventLoop) { LoopScheduler.runOrDefer(in: Lane(request), $0) }
             connection.task = steps.start { await self.answer(request, on: connection) }
         }
     }
@@ -159,7 +159,7 @@ extension NodeLoop {
     /// Reads and checks a long message on another thread, whatever is wrong with it, and answers it here.
     private func answer(apart message: ArraySlice<UInt8>, on connection: ClientConnection) async {
         let commands = shared.commands
-        let (result, checked) = await LargeMessages.apart {
+        let (result, checked) = await WorkerPools.offload {
             let result = Result { () throws(WireError) in try ClientMessage(parsing: message, commands) }
             let checked: Result<GenericArguments, QueryError>? =
                 if case .success(.request(let request)) = result, let command = request.command {
@@ -265,7 +265,7 @@ extension NodeLoop {
         connection.isAnswering = false
         connection.task = nil
         releaseRoom(of: connection)
-        if !connection.waiting.isEmpty, clock.turns.isOver(for: &connection.chain, now: clock.nanoseconds) {
+        if !connection.waiting.isEmpty, clock.scheduler.isSliceSpent() {
             return proceedInNextTurn(on: connection)
         }
         proceed(on: connection)
@@ -287,7 +287,6 @@ extension NodeLoop {
             if !connection.isWritable { noteUnsent(of: connection) }
             return
         }
-        clock.turns.noteShortAnswer()
         if isFirst, !connection.isReceiving { sessions.flushAtEndOfTurn(connection) }
     }
 
@@ -295,7 +294,7 @@ extension NodeLoop {
     func write(_ pieces: [ByteBuffer], to connection: ClientConnection) {
         sessions.traffic.bytesOut += pieces.reduce(0) { $0 + $1.readableBytes }
         let id = connection.id
-        connection.send(pieces, in: clock.turns) { [self] in writabilityChanged(on: id) }
+        connection.send(pieces, in: clock.scheduler) { [self] in writabilityChanged(on: id) }
         writabilityChanged(on: id)
     }
 

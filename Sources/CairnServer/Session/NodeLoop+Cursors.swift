@@ -1,3 +1,4 @@
+import CairnScheduling
 import CairnSecurity
 import CairnBSON
 import CairnDatabase
@@ -132,7 +133,7 @@ extension NodeLoop {
     /// - Parameter connection: the one that asked for it, whose command goes on.
     func endSessionsOfNode(_ selection: SessionSelection, besides connection: ConnectionID? = nil) async {
         for (number, share) in selection.shares.enumerated() {
-            if number > 0 { await clock.waitForOthers() }
+            if number > 0 { await clock.yield() }
             for loop in siblings { await loop.endSessions(share, besides: connection) }
         }
     }
@@ -140,7 +141,7 @@ extension NodeLoop {
     /// The same for a request of another node or of a router.
     func endSessionsOfNode(askedBy request: GroupRequest, then answer: @escaping @Sendable () -> Void) {
         Task.immediate(executorPreference: tasks) {
-            await endSessionsOfNode(await LargeMessages.apart { SessionSelection(request) })
+            await endSessionsOfNode(await WorkerPools.offload { SessionSelection(request) })
             answer()
         }
     }
@@ -160,7 +161,7 @@ extension NodeLoop {
     /// The sessions that were used on the node and that this loop tells of, so that each is told of once.
     func sessionDocuments() async -> [Document] {
         let (recent, now, loops) = (sessions.recentSessions, clock.wallMilliseconds, max(siblings.count, 1))
-        return await LargeMessages.apart { [index] in
+        return await WorkerPools.offload { [index] in
             recent.documents(now: now) { Int($0.data.last ?? 0) % loops == index }
         }
     }

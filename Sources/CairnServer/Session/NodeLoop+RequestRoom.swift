@@ -8,12 +8,12 @@ struct IncomingMessage {
     /// So much has to come before a message claims room, so that a length alone takes nothing from anybody.
     static let shownBytes = 64 << 10
 
-    /// What it needs of the ``RequestRoom``.
+    /// What it needs of the ``AdmissionQueue``.
     let neededBytes: Int
     let receivedBytes: Int
 }
 
-/// Where a connection stands with the ``RequestRoom``.
+/// Where a connection stands with the ``AdmissionQueue``.
 enum RoomClaim: Equatable {
     case waiting
     /// For its next message, which had so many bytes when it last made progress, so many looks ago.

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnScheduling
 import CairnWire
 import NIOCore
 
@@ -35,7 +36,7 @@ extension NodeLoop {
                 }
                 defer { shared.connectionCount.unsent.add(-size) }
                 if sessions.connections[connection.id] == nil { break }
-                let pieces = await LargeMessages.apart {
+                let pieces = await WorkerPools.offload {
                     [envelope = request.envelope, reply, responseTo, isMoreToCome = next != nil] in
                     LongAnswers.pieces(
                         of: envelope.encodeInParts(
@@ -58,7 +59,7 @@ extension NodeLoop {
                 await pause(milliseconds: Self.newsPauseMilliseconds, on: connection)
             }
             // Batches that the router has at hand wait for nothing.
-            if clock.isTurnOver { await clock.waitForOthers() }
+            if clock.isSliceSpent { await clock.yield() }
             guard let answer = await run(request, on: connection) else {
                 connection.channel.close(promise: nil)
                 return

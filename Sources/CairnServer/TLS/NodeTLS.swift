@@ -1,6 +1,7 @@
 import CairnBSON
 import CairnCertificates
 import CairnClient
+import CairnScheduling
 import Foundation
 import Logging
 import NIOCore
@@ -77,7 +78,7 @@ final class NodeTLS: Sendable {
     ///
     /// - Returns: why the files are not taken.
     func reload() async -> ConfigurationError? {
-        let outcome = await LargeMessages.apart { [self] in Result { () throws(ConfigurationError) in try load() } }
+        let outcome = await WorkerPools.offload { [self] in Result { () throws(ConfigurationError) in try load() } }
         switch outcome {
         case .failure(let problem): return problem
         case .success(let hasChanged):

@@ -1,5 +1,6 @@
 import CairnCertificates
 import CairnClient
+import CairnScheduling
 import CairnSecurity
 import Logging
 import NIOCore
@@ -36,9 +37,9 @@ final class TLSDoor: Sendable {
     func protect(_ channel: any Channel) throws {
         if mode != .off {
             // Peers do not wait behind clients, and ``pendingMax`` bounds how many of them shake hands at a time.
-            let pace = port == .peer ? nil : HandshakePace()
-            if let pace { try channel.pipeline.syncOperations.addHandler(pace) }
-            try channel.pipeline.syncOperations.addHandler(FirstBytes(self, behind: pace))
+            let deferral = port == .peer ? nil : DeferredHandshake()
+            if let deferral { try channel.pipeline.syncOperations.addHandler(deferral) }
+            try channel.pipeline.syncOperations.addHandler(FirstBytes(self, behind: deferral))
         }
         guard port != .client else { return }
         let oldest = pending.withLock { pending in
@@ -56,7 +57,7 @@ final class TLSDoor: Sendable {
 
     /// One line a second at most, however many knock.
     private func log(refusal reason: String, of remote: SocketAddress?) {
-        let second = LoopClock.monotonicNanoseconds / 1_000_000_000
+        let second = monotonicNanoseconds() / 1_000_000_000
         guard loggedAt.exchange(second, ordering: .relaxed) != second else { return }
         logger.warning(
             "a connection was refused",
@@ -66,7 +67,7 @@ final class TLSDoor: Sendable {
     /// The node's page may be read in the clear from its own machine, where nobody can listen in.
     private func takesClear(from channel: any Channel) -> Bool { mode != .require || port == .http && channel.isLocal }
 
-    private func beginTLS(behind context: ChannelHandlerContext, _ pace: HandshakePace?) throws {
+    private func beginTLS(behind context: ChannelHandlerContext, _ deferral: DeferredHandshake?) throws {
         let (channel, remote) = (context.channel, context.remoteAddress)
         guard let material = tls.material,
             let secrets = port == .peer ? material.forPeers?.accepting : material.forClients
@@ -74,7 +75,7 @@ final class TLSDoor: Sendable {
         let handshake = Handshake(timeout: Self.handshakeTime, trust: material.trust, of: .client) { [self] in
             try tls.admit($0, on: channel, asNode: port == .peer)
         } completion: { [self] failure in
-            if failure == nil { pace?.end() }
+            if failure == nil { deferral?.end() }
             if let failure { log(refusal: "TLS: \(failure)", of: remote) } else { settle(channel) }
         }
         let handler = NIOSSLServerHandler(context: secrets, customVerificationCallback: handshake.verify)
@@ -85,12 +86,12 @@ final class TLSDoor: Sendable {
         typealias InboundIn = ByteBuffer
 
         private let door: TLSDoor
-        private let pace: HandshakePace?
+        private let deferral: DeferredHandshake?
         private var bytes = ByteBuffer()
         private var timer: Scheduled<Void>?
         private var isRefused = false
 
-        init(_ door: TLSDoor, behind pace: HandshakePace?) { (self.door, self.pace) = (door, pace) }
+        init(_ door: TLSDoor, behind deferral: DeferredHandshake?) { (self.door, self.deferral) = (door, deferral) }
 
         func handlerAdded(context: ChannelHandlerContext) {
             guard door.mode == .require else { return }
@@ -103,16 +104,16 @@ final class TLSDoor: Sendable {
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
             guard !isRefused else { return }
-            LoopTurns.beginHere()
+            LoopScheduler.current?.beginWork()
             bytes.writeImmutableBuffer(unwrapInboundIn(data))
             // A record of the handshake, in a version 3.x, with a ClientHello (RFC 8446, 5.1 and 4).
             let first = Array(bytes.readableBytesView.prefix(6))
             guard first.count == 6 || first.first != 22 else { return }
             do {
                 if first.count == 6, first[0] == 22, first[1] == 3, (1...4).contains(first[2]), first[5] == 1 {
-                    try door.beginTLS(behind: context, pace)
+                    try door.beginTLS(behind: context, deferral)
                 } else if door.takesClear(from: context.channel) {
-                    pace?.end()
+                    deferral?.end()
                     door.settle(context.channel)
                 } else {
                     throw Handshake.Failure("it does not speak TLS, which this node requires")

@@ -7,8 +7,6 @@ struct Acceptor: Sendable {
     let backlog: Int32
     /// Nil for a port without TLS.
     let door: TLSDoor?
-    /// For how long accepting may pause when the loop has much to do. Nil for peers, who bring heartbeats.
-    var pauseMax: TimeAmount?
 
     /// - Parameter setUp: sets the options of the port's purpose and adds its handlers, before anything is read. When
     ///   it throws, the connection is closed.
@@ -18,12 +16,6 @@ struct Acceptor: Sendable {
         try await ServerBootstrap(group: group)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .serverChannelOption(.backlog, value: backlog)
-            .serverChannelInitializer { channel in
-                channel.eventLoop.makeCompletedFuture {
-                    guard let pauseMax else { return }
-                    try channel.pipeline.syncOperations.addHandler(ArrivalPace(pauseMax: pauseMax))
-                }
-            }
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
             .childChannelOption(LargeMessages.unsentBytes, value: LargeMessages.unsentBytesMax)
             .childChannelInitializer { channel in

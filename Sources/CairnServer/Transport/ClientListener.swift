@@ -1,3 +1,4 @@
+import CairnScheduling
 import CairnWire
 import Glibc
 import Logging
@@ -15,8 +16,8 @@ struct ClientListener: Sendable {
 
     /// Binds the client port.
     func start(on endpoint: SocketEndpoint, group: any EventLoopGroup) async throws -> any Channel {
-        // A rush waits in the kernel. This is as much as Linux allows by default (`net.core.somaxconn`).
-        let acceptor = Acceptor(backlog: 4096, door: door, pauseMax: .milliseconds(10))
+        // A connection storm waits in the kernel. This is as much as Linux allows by default (`net.core.somaxconn`).
+        let acceptor = Acceptor(backlog: 4096, door: door)
         return try await acceptor.bind(endpoint, group: group) { [self] channel in
             guard !connectionCount.lacksDescriptors else {
                 throw refusal("the node needs its last file descriptors; raise its limit of open files")
@@ -32,7 +33,7 @@ struct ClientListener: Sendable {
     }
 
     private func refusal(_ reason: String) -> TooManyConnections {
-        if connectionCount.isRefusalNews(at: LoopClock.monotonicNanoseconds) {
+        if connectionCount.isRefusalNews(at: monotonicNanoseconds()) {
             logger.warning(
                 "clients are turned away",
                 metadata: [
@@ -141,10 +142,7 @@ final class ClientChannelHandler: ChannelInboundHandler {
         unsafe buffer.withUnsafeReadableBytes { unsafe decoder.feed($0) }
         do throws(WireError) {
             while let message = try decoder.next() {
-                if !exchange(&hasSpoken, with: true) {
-                    // It fails when the channel has just been closed.
-                    try? DeparturePace.begin(on: context.channel, mayHaveTLS: loop.shared.configuration.tls != .off)
-                }
+                hasSpoken = true
                 if decoder.messageBytesMax == Login.strangerBytesMax,
                     let unpacked = OpCompressed.announcedByteCount(in: message), unpacked > Login.strangerBytesMax
                 {
@@ -195,10 +193,6 @@ final class ClientChannelHandler: ChannelInboundHandler {
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         if let connection { loop.assumeIsolated { $0.writabilityChanged(on: connection) } }
         context.fireChannelWritabilityChanged()
-    }
-
-    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        if event as? ChannelEvent == .inputClosed { DeparturePace.close(context) }
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }

@@ -1,6 +1,5 @@
 import Glibc
 import NIOCore
-import NIOPosix
 
 /// Work on messages so long that a loop has better things to do: to copy, check or compress 16 MiB takes milliseconds,
 /// and on its way from a client to a disk and back a document is copied some times.
@@ -29,17 +28,5 @@ enum LargeMessages {
             .microseconds(Int64(facts.tcpi_rtt)) < roundTrip
                 ? channel.setOption(.socketOption(.so_rcvbuf), value: unreadBytesMax) : done
         }
-    }
-
-    /// The process's threads for short work, one a core. The threads for queries may be busy for hours.
-    static var threads: NIOThreadPool { .singleton }
-
-    /// Does `work` on one of ``threads``.
-    static func apart(_ work: @escaping @Sendable () -> Void) {
-        threads.submit { _ in LowPriority.largeMessage.run(work) }
-    }
-
-    static func apart<Outcome: Sendable>(_ work: @escaping @Sendable () -> Outcome) async -> Outcome {
-        await withCheckedContinuation { continuation in apart { continuation.resume(returning: work()) } }
     }
 }

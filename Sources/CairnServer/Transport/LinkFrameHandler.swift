@@ -1,3 +1,4 @@
+import CairnScheduling
 import NIOCore
 
 /// Cuts a peer connection's bytes into frames and hands them on, on the channel's event loop.
@@ -27,7 +28,7 @@ final class LinkFrameHandler: ChannelInboundHandler {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        LoopTurns.beginHere()
+        LoopScheduler.current?.beginWork()
         var bytes = unwrapInboundIn(data)
         do {
             if missing > 0, let frame = gather(&bytes) { try onFrame(frame, context.channel) }

@@ -1,3 +1,4 @@
+import CairnScheduling
 import DequeModule
 import NIOCore
 
@@ -16,12 +17,10 @@ final class LongCalls {
     private let isWanted: (_ call: UInt64) -> Bool
     private var peerTakesPieces = false
     /// Not encoded yet, so they cost no memory beyond what their callers or the cache hold.
-    private var waiting: Deque<(call: UInt64, readyAt: UInt64, encode: @Sendable () -> [UInt8])> = []
-    private var encoded: Deque<(call: UInt64, readyAt: UInt64, bytes: [UInt8])> = []
+    private var waiting: Deque<(call: UInt64, encode: @Sendable () -> [UInt8])> = []
+    private var encoded: Deque<(call: UInt64, bytes: [UInt8])> = []
     /// How many are encoded or being encoded: the one that leaves, and the next.
     private var underWay = 0
-
-    var isSending: Bool { underWay > 0 }
 
     init(_ kind: LinkFrameKind, over channel: any Channel, isWanted: @escaping (UInt64) -> Bool = { _ in true }) {
         self.kind = kind
@@ -36,19 +35,19 @@ final class LongCalls {
 
     /// - Parameter encode: runs on another thread.
     func send(_ call: UInt64, _ encode: @escaping @Sendable () -> [UInt8]) {
-        waiting.append((call, LoopClock.monotonicNanoseconds, encode))
+        waiting.append((call, encode))
         encodeNext()
     }
 
     private func encodeNext() {
-        while underWay < 2, let (call, readyAt, encode) = waiting.popFirst() {
+        while underWay < 2, let (call, encode) = waiting.popFirst() {
             guard isWanted(call) else { continue }
             underWay += 1
             let (bound, loop) = (NIOLoopBound(self, eventLoop: channel.eventLoop), channel.eventLoop)
-            LargeMessages.apart {
+            WorkerPools.offload {
                 let bytes = encode()
                 loop.execute {
-                    bound.value.encoded.append((call, readyAt, bytes))
+                    bound.value.encoded.append((call, bytes))
                     if bound.value.encoded.count == 1 { bound.value.write(from: 0) }
                 }
             }
@@ -57,24 +56,20 @@ final class LongCalls {
 
     /// Gives the socket a piece, and the next one when it has taken that. A write that fails ends the connection.
     private func write(from start: Int) {
-        guard let (call, readyAt, bytes) = encoded.first else { return }
+        guard let (call, bytes) = encoded.first else { return }
         let end = peerTakesPieces ? min(start + Self.pieceBytes, bytes.count) : bytes.count
         let frame =
             end - start == bytes.count
             ? LinkFrame.buffer(kind: kind, call: call, payload: bytes) : Self.piece(start..<end, of: bytes, call: call)
         let loop = channel.eventLoop
-        let goOn = { [self] in
-            LoopTurns.inNextTurn(of: loop) { [self] in
+        channel.writeAndFlush(frame).assumeIsolated().whenSuccess { [self] in
+            LoopScheduler.yieldOnce(on: loop) { [self] in
                 guard end == bytes.count else { return write(from: end) }
                 encoded.removeFirst()
                 underWay -= 1
                 encodeNext()
                 write(from: 0)
             }
-        }
-        channel.writeAndFlush(frame).assumeIsolated().whenSuccess { [kind] in
-            // Long requests are paced by the groups that carry them out.
-            if kind == .response { LoopTurns.paceAnswer(of: readyAt, goOn) } else { goOn() }
         }
     }
 

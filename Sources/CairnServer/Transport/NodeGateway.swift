@@ -43,7 +43,6 @@ final class NodeGateway: GroupGateway {
                 }
             }
         } else if let peer = peers[target] {
-            let completion = LoopTurns.here?.givePrecedence(to: request, in: group, completion) ?? completion
             let bound = NIOLoopBound(completion, eventLoop: loop.eventLoop)
             let request = PeerRequest(group: group, request: request)
             peer.assumeIsolated {

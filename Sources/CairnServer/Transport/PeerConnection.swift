@@ -1,5 +1,6 @@
 import CairnClient
 import CairnRaft
+import CairnScheduling
 import DequeModule
 import Logging
 import NIOCore
@@ -274,7 +275,7 @@ actor PeerConnection: LoopActor {
         guard payload.readableBytes > LargeMessages.byteCount else {
             return call.answer(.success(Array(payload.readableBytesView)[...]))
         }
-        LargeMessages.apart { [eventLoop, payload] in
+        WorkerPools.offload { [eventLoop, payload] in
             let bytes = Array(payload.readableBytesView)[...]
             eventLoop.execute { call.answer(.success(bytes)) }
         }
@@ -305,7 +306,7 @@ actor PeerConnection: LoopActor {
     /// Asks a silent peer for a sign of life while somebody waits for it.
     private func watch() {
         guard let channel, !calls.isEmpty else { return }
-        let now = LoopClock.monotonicNanoseconds
+        let now = monotonicNanoseconds()
         for (number, call) in calls where call.deadline <= now {
             calls[number] = nil
             call.answer(.failure(.lost))
@@ -382,7 +383,7 @@ actor PeerConnection: LoopActor {
         guard !pieces.isEmpty else { return channel.writeAndFlush(buffer, promise: nil) }
         channel.writeAndFlush(buffer).whenSuccess { [self] in
             guard NIODeadline.now() >= end else { return assumeIsolated { $0.writePiece(to: channel, until: end) } }
-            LoopTurns.inNextTurn(of: eventLoop) { [self] in assumeIsolated { $0.writePiece(to: channel) } }
+            LoopScheduler.yieldOnce(on: eventLoop) { [self] in assumeIsolated { $0.writePiece(to: channel) } }
         }
     }
 }

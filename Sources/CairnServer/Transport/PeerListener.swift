@@ -3,6 +3,7 @@ import CairnDatabase
 import CairnProtocol
 import CairnQuery
 import CairnRaft
+import CairnScheduling
 import Logging
 import NIOCore
 import NIOPosix
@@ -203,7 +204,7 @@ private final class IncomingPeer {
             }
         }
         if byteCount > LargeMessages.byteCount {
-            LargeMessages.apart { inbox.execute(bytes()[...], from: peer, answer: answer, on: loop) }
+            WorkerPools.offload { inbox.execute(bytes()[...], from: peer, answer: answer, on: loop) }
         } else {
             inbox.execute(bytes()[...], from: peer, answer: answer, on: loop)
         }
@@ -215,7 +216,6 @@ private final class IncomingPeer {
         guard answer.byteCount <= LargeMessages.byteCount else {
             return longAnswers.send(number) { answer.encoded() }
         }
-        if longAnswers.isSending { LoopTurns.noteShortAnswerHere() }
         let reply = answer.encoded()
         let isFirst = outgoing.readableBytes == 0
         LinkFrame.append(kind: .response, call: number, payload: reply, to: &outgoing)

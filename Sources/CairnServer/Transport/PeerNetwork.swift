@@ -3,42 +3,43 @@ import CairnDatabase
 import CairnQuery
 import CairnRaft
 import CairnReplication
+import CairnScheduling
 import CairnSharding
 import Logging
 import NIOCore
 import Synchronization
 
 /// A node's outgoing connections: to each peer one for Raft and one for snapshots, shared by all loops, one for
-/// requests from each loop, and one of the ``Deputy``. Peers come and go with the layout.
+/// requests from each loop, and one of the ``Watchdog``. Peers come and go with the layout.
 final class PeerNetwork: Sendable {
     private struct Peer {
         let address: String
         let raft: PeerConnection
         let bulk: PeerConnection
-        let deputy: PeerConnection
+        let watchdog: PeerConnection
         /// In the order of the loops.
         let requests: [PeerConnection]
 
-        var all: [PeerConnection] { [raft, bulk, deputy] + requests }
+        var all: [PeerConnection] { [raft, bulk, watchdog] + requests }
     }
 
     private let identity: NodeIdentity
     private let acquaintances: PeerAcquaintances
     private let run = UInt64.random(in: 0 ... .max)
     private let loops: [NodeLoop]
-    private let deputyLoop: any EventLoop
+    private let watchdogLoop: any EventLoop
     private let barrier: PeerBarrier
     private let shared: NodeShared
     private let peers = Mutex<[NodeID: Peer]>([:])
     private let liveness: PeerLiveness
     let levels: NodeLevels
 
-    init(storage: NodeStorage, loops: [NodeLoop], deputy: Deputy, barrier: PeerBarrier, shared: NodeShared) {
+    init(storage: NodeStorage, loops: [NodeLoop], watchdog: Watchdog, barrier: PeerBarrier, shared: NodeShared) {
         identity = storage.identity
         acquaintances = storage.acquaintances
         levels = NodeLevels(node: identity.node, newest: shared.configuration.newestLevel, level: identity.level)
         self.loops = loops
-        deputyLoop = deputy.eventLoop
+        watchdogLoop = watchdog.eventLoop
         self.barrier = barrier
         self.shared = shared
         liveness = PeerLiveness(clock: shared.clock)
@@ -93,10 +94,10 @@ final class PeerNetwork: Sendable {
                 })
         }
         let first = loops[0].eventLoop
-        // The deputy connects as `.bulk`: every build accepts that, and no group reacts when it breaks.
+        // The watchdog connects as `.bulk`: every build accepts that, and no group reacts when it breaks.
         return Peer(
             address: node.peerAddress, raft: connection(on: first, for: .raft), bulk: connection(on: first, for: .bulk),
-            deputy: connection(on: deputyLoop, for: .bulk),
+            watchdog: connection(on: watchdogLoop, for: .bulk),
             requests: loops.map { connection(on: $0.eventLoop, for: .requests) })
     }
 
@@ -110,7 +111,7 @@ final class PeerNetwork: Sendable {
         peers.withLock { ($0.mapValues(\.raft), $0.mapValues(\.bulk)) }
     }
 
-    func deputyConnections() -> [NodeID: PeerConnection] { peers.withLock { $0.mapValues(\.deputy) } }
+    func watchdogConnections() -> [NodeID: PeerConnection] { peers.withLock { $0.mapValues(\.watchdog) } }
 
     /// Asks every peer for a sign of life; ``lastHeard(_:)`` tells what came of it.
     func ping() {
@@ -151,7 +152,7 @@ final class PeerLiveness: Sendable {
 
     init(clock: NodeClock) { self.clock = clock }
 
-    func heard(_ peer: NodeID) { times.withLock { $0[peer] = LoopClock.monotonicNanoseconds } }
+    func heard(_ peer: NodeID) { times.withLock { $0[peer] = monotonicNanoseconds() } }
 
     func lastHeard(_ peer: NodeID) -> UInt64? { times.withLock { $0[peer] } }
 }

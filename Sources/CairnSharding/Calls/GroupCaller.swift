@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnQuery
+import CairnScheduling
 
 /// Gets a router's requests to the groups' leaders and their answers back.
 ///
@@ -9,7 +10,7 @@ import CairnQuery
 /// - Note: not `Sendable`; it lives on its router's loop.
 final class GroupCaller {
     fileprivate let gateway: any GroupGateway
-    let clock: any RouterClock
+    let clock: any Scheduler
     let options: RouterOptions
     let random: () -> UInt64
     private(set) var layout: ClusterLayout
@@ -28,7 +29,7 @@ final class GroupCaller {
     private var believable = Version.zero
 
     init(
-        layout: ClusterLayout, gateway: any GroupGateway, clock: any RouterClock, options: RouterOptions,
+        layout: ClusterLayout, gateway: any GroupGateway, clock: any Scheduler, options: RouterOptions,
         random: @escaping () -> UInt64
     ) {
         self.gateway = gateway
@@ -412,7 +413,7 @@ private final class Attempt {
             case .success: start()
             case .failure: finish(answer)
             }
-            caller.clock.forEachInTurns(waiting) { $0() }
+            caller.clock.forEachYielding(waiting) { $0() }
         }.start()
     }
 }

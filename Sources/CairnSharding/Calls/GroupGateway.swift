@@ -7,7 +7,7 @@
 public protocol GroupGateway: AnyObject {
     /// Starts `request` and returns. `completion` is called exactly once, on the router's loop, perhaps before this
     /// returns: with the answer, with the group's refusal, or with `.unavailable` when no answer came: the peer cannot
-    /// be reached, the connection broke, or `deadline` (of ``RouterClock/nanoseconds``) passed. `.unavailable` leaves
+    /// be reached, the connection broke, or `deadline` (of ``Scheduler/nanoseconds``) passed. `.unavailable` leaves
     /// open whether the request was carried out.
     func call(
         _ request: GroupRequest, to group: GroupID, at node: NodeID, deadline: UInt64,

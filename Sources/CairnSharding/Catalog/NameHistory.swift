@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnQuery
+import CairnScheduling
 
 /// The groups of the collections that have had a name lately, as far as its present collection would not ask them.
 ///
@@ -115,7 +116,7 @@ final class NameHistory: RouterPart {
 extension CollectionDescriptor {
     /// Whether writes that the groups of another collection have carried out may be tried again on this one, which
     /// replaced it.
-    func hasFormerWrites(by clock: any RouterClock) -> Bool {
+    func hasFormerWrites(by clock: any Scheduler) -> Bool {
         retriesUntil.map { $0 > clock.wallMilliseconds } ?? false
     }
 }

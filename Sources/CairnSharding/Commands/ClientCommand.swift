@@ -18,7 +18,7 @@ public struct ClientCommand: Sendable {
     public var unreadable: [Int: QueryError] = [:]
     /// The stamp of an earlier try whose client numbered nothing; see ``FastPathOutcome/startOver(_:)``.
     var routersStamp: SessionStamp?
-    /// When to give up, by ``RouterClock/nanoseconds``; nil means the router's usual time from now.
+    /// When to give up, by ``Scheduler/nanoseconds``; nil means the router's usual time from now.
     public var deadline: UInt64?
 
     /// See ``CommandContext/account``.

@@ -7,7 +7,7 @@ import CairnQuery
 /// Every function that asks a group takes one and hands it on. The command's task is its interruption: whoever cancels
 /// the task ends the command.
 struct CommandContext: Sendable {
-    /// When to give up, by ``RouterClock/nanoseconds``.
+    /// When to give up, by ``Scheduler/nanoseconds``.
     var deadline: UInt64
     /// The deadline that the client has set itself. Without one, work goes on for as long as it goes forward.
     var limit: UInt64?

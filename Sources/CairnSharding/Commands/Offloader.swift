@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnQuery
+import CairnScheduling
 
 /// Keeps work that a client can make long off the router's loop, on which others would wait for it.
 final class Offloader {
@@ -7,11 +8,11 @@ final class Offloader {
     static let bytesCopiedAtOnce = 1 << 20
 
     /// Nil does everything on the loop.
-    private let workers: (any ReaderPool)?
-    let clock: any RouterClock
+    private let workers: (any Workers)?
+    let clock: any Scheduler
     let options: RouterOptions
 
-    init(_ workers: (any ReaderPool)?, _ clock: any RouterClock, _ options: RouterOptions) {
+    init(_ workers: (any Workers)?, _ clock: any Scheduler, _ options: RouterOptions) {
         (self.workers, self.clock, self.options) = (workers, clock, options)
     }
 
@@ -35,10 +36,8 @@ final class Offloader {
                 return Self.outcome(of: work, meter)
             }
             return await withCheckedContinuation { continuation in
-                if isBounded {
-                    workers.runBounded(metered) { continuation.resume(returning: $0) }
-                } else {
-                    workers.runLong(parsing: byteCount, metered) { continuation.resume(returning: $0) }
+                workers.submit(isBounded ? .bulk : .unbounded(.routing), inputBytes: byteCount, metered) {
+                    continuation.resume(returning: $0)
                 }
             }
         } onCancel: {
@@ -61,14 +60,14 @@ final class Offloader {
     /// Does something that copies so many bytes and cannot fail: on another thread when they are many.
     func copying<Value: Sendable>(_ byteCount: Int, _ work: @escaping @Sendable () -> Value) async -> Value {
         guard byteCount > Self.bytesCopiedAtOnce, let workers else { return work() }
-        return await withCheckedContinuation { continuation in workers.run(work) { continuation.resume(returning: $0) }
+        return await withCheckedContinuation { continuation in workers.submit(.bulk, work) { continuation.resume(returning: $0) }
         }
     }
 
     /// Does something on another thread for the fast path, which has no task to wait in.
     func offload<Value: Sendable>(_ work: @escaping @Sendable () -> Value, then: @escaping (Value) -> Void) {
         guard let workers else { return then(work()) }
-        workers.run(work) { then($0) }
+        workers.submit(.bulk, work) { then($0) }
     }
 
     /// Does something on the loop, and begins anew on another thread when that takes more than a
@@ -126,7 +125,7 @@ final class Offloader {
         if Task.isCancelled { throw .interruption }
         let now = clock.nanoseconds
         guard now &- begin > options.turnNanoseconds else { return }
-        await clock.waitForOthers()
+        await clock.yield()
         begin = clock.nanoseconds
         if Task.isCancelled { throw .interruption }
     }

@@ -1,10 +1,12 @@
+import CairnScheduling
+
 /// A part of a ``Router`` that asks groups. It lives on the router's loop, and is not `Sendable`.
 protocol RouterPart {
     var caller: GroupCaller { get }
 }
 
 extension RouterPart {
-    var clock: any RouterClock { caller.clock }
+    var clock: any Scheduler { caller.clock }
     var options: RouterOptions { caller.options }
     var layout: ClusterLayout { caller.layout }
 }

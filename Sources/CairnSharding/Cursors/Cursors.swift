@@ -88,7 +88,7 @@ final class Cursors: RouterPart {
     // MARK: - Ends
 
     /// Closes cursors that were taken out of the table. They may be thousands, each with a stream in every group.
-    func close(_ removed: [RouterCursor]) { clock.forEachInTurns(removed) { $0.close() } }
+    func close(_ removed: [RouterCursor]) { clock.forEachYielding(removed) { $0.close() } }
 
     /// Closes some users' cursors of sessions that have ended, or with nil those of all sessions.
     func close(ofSessions ids: [Binary]?, where isMeant: (Account?) -> Bool) async {
@@ -97,7 +97,7 @@ final class Cursors: RouterPart {
             close(table.remove(ofSession: id, where: isMeant))
             // Not `Offloader.yield`: sessions end also when the command that asked for it is cancelled.
             if clock.nanoseconds &- began > options.turnNanoseconds {
-                await clock.waitForOthers()
+                await clock.yield()
                 began = clock.nanoseconds
             }
         }
@@ -107,12 +107,12 @@ final class Cursors: RouterPart {
     func tick(idle: UInt64) {
         let now = clock.nanoseconds
         close(table.removeForgotten(now: now, queryBytesMax: options.cursorQueryBytesMax))
-        clock.forEachInTurns(table.ids) { [weak table] in table?.removeIfIdle($0, now: now, after: idle)?.close() }
+        clock.forEachYielding(table.ids) { [weak table] in table?.removeIfIdle($0, now: now, after: idle)?.close() }
     }
 
     /// The cursors that wait for their clients, in the shape of `$currentOp` with `idleCursors`.
     func idle(host: String) async -> [Document] {
-        await clock.compactMapInTurns(table.ids.sorted()) { table.idleDocument(of: $0, host: host) }
+        await clock.compactMapYielding(table.ids.sorted()) { table.idleDocument(of: $0, host: host) }
     }
 
     // MARK: - Commands

@@ -91,7 +91,7 @@ struct VirtualCollections: CatalogClient {
                 ]
             }
         case "collections":
-            return await clock.compactMapInTurns(try await clientsEntries(context)) { entry -> Document in
+            return await clock.compactMapYielding(try await clientsEntries(context)) { entry -> Document in
                 let descriptor = entry.descriptor
                 return [
                     "_id": .text(descriptor.namespace),

@@ -1,4 +1,5 @@
 import CairnQuery
+import CairnScheduling
 import DequeModule
 
 /// Merges the change logs of some groups and of the catalog into the one order of positions.
@@ -34,7 +35,7 @@ final class ChangeFeed {
     private static let answerNanoseconds: UInt64 = 20_000_000_000
 
     private let caller: GroupCaller
-    private let clock: any RouterClock
+    private let clock: any Scheduler
     /// By which groups know whose question replaces whose; nil for a feed that does not wait for what is to come.
     private let reader: UInt64?
     private var scopes: [WatchScope]?
@@ -53,7 +54,7 @@ final class ChangeFeed {
 
     /// - Parameter scopes: nil for all that is recorded.
     init(
-        _ caller: GroupCaller, _ clock: any RouterClock, groups: [GroupID], scopes: [WatchScope]?,
+        _ caller: GroupCaller, _ clock: any Scheduler, groups: [GroupID], scopes: [WatchScope]?,
         after position: ChangePosition, waits: Bool
     ) {
         (self.caller, self.clock, self.scopes, self.position) = (caller, clock, scopes, position)
@@ -146,7 +147,7 @@ final class ChangeFeed {
     private func notify() {
         guard !isNotifying else { return }
         isNotifying = true
-        clock.afterOthers { [weak self] in
+        clock.yield { [weak self] in
             self?.isNotifying = false
             self?.onProgress()
         }

@@ -1,5 +1,6 @@
 import CairnDefects
 import CairnQuery
+import CairnScheduling
 import DequeModule
 
 /// The streams of one scope, and its latest changes.
@@ -56,7 +57,7 @@ final class ChangeHub {
     private static let catchingUpMax = 16
 
     private let caller: GroupCaller
-    private let clock: any RouterClock
+    private let clock: any Scheduler
     private let options: RouterOptions
     private let groups: [GroupID]
     private(set) var audiences: [WatchScope: Audience] = [:]
@@ -70,7 +71,7 @@ final class ChangeHub {
     private var wanted = Version.zero
     private var seconds = 0
 
-    init(_ caller: GroupCaller, _ clock: any RouterClock, _ options: RouterOptions, groups: [GroupID]) {
+    init(_ caller: GroupCaller, _ clock: any Scheduler, _ options: RouterOptions, groups: [GroupID]) {
         (self.caller, self.clock, self.options, self.groups) = (caller, clock, options, groups)
     }
 
@@ -210,7 +211,7 @@ final class ChangeHub {
         let meter = WorkMeter(steps: options.stepsAtOnce)
         meter.run { while !meter.isSpent, let stream = unshown.popFirst() { stream.look(meter) } }
         isShowing = !unshown.isEmpty
-        if isShowing { clock.afterOthers { [weak self] in self?.show() } }
+        if isShowing { clock.yield { [weak self] in self?.show() } }
     }
 
     // MARK: - Streams that catch up

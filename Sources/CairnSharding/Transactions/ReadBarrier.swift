@@ -1,4 +1,5 @@
 import CairnQuery
+import CairnScheduling
 
 /// What the groups had acknowledged when a transaction or a cursor began. Its snapshot has to be at or above that.
 struct Acknowledged: Sendable {
@@ -33,7 +34,7 @@ final class ReadBarrier {
     private static let patienceNanoseconds: UInt64 = 1_000_000_000
 
     private let caller: GroupCaller
-    private let clock: any RouterClock
+    private let clock: any Scheduler
     /// Those who came after the round under way had begun.
     private var waiting: [(Acknowledged) -> Void] = []
     private var isAsking = false

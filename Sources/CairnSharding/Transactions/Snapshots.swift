@@ -108,7 +108,7 @@ final class Snapshots: RouterPart {
         guard !versions.isEmpty, caller.level >= .safeguards else { return }
         let request = GroupRequest(.keepSnapshots, collection: .system, body: SnapshotsBody(versions).document)
         let calls = layout.groups.flatMap { group in group.voters.map { GroupCall(group.id, request, at: $0) } }
-        clock.forEachInTurns(calls, caller.tell)
+        clock.forEachYielding(calls, caller.tell)
     }
 
 }

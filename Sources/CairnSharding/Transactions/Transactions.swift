@@ -273,14 +273,14 @@ final class Transactions: CatalogClient {
 
     func abortAll(because reason: String, where isMeant: (RouterTransaction) -> Bool) {
         let meant = bySession.values.filter { $0.isOpen && isMeant($0) }.sorted { $0.id < $1.id }
-        clock.forEachInTurns(meant.flatMap { beginAbort($0, because: reason) }, caller.tell)
+        clock.forEachYielding(meant.flatMap { beginAbort($0, because: reason) }, caller.tell)
     }
 
     // MARK: - Reports
 
     /// The transactions that have not ended, in the shape of `$currentOp` with `idleSessions`.
     func unfinished(host: String) async -> [Document] {
-        await clock.compactMapInTurns(Array(bySession.values)) { transaction in
+        await clock.compactMapYielding(Array(bySession.values)) { transaction in
             let state = transaction.state
             switch state.phase {
             case .open, .committing: break

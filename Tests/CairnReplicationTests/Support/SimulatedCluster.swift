@@ -320,7 +320,7 @@ final class SimulatedNode: PeerTransport, LogSink {
     var logHangs = false
     /// How much longer than others its log takes for each sync.
     var slownessMilliseconds: UInt64 = 0
-    /// Whether its loop does nothing, while frames wait and its deputy speaks for it.
+    /// Whether its loop does nothing, while frames wait and its watchdog speaks for it.
     var isHeld = false
     /// Syncs the files of snapshots, unless that hangs.
     private let background = ManualBackgroundExecutor()

@@ -1,7 +1,8 @@
+import CairnScheduling
 import CairnSharding
 
 /// Time that stands still until a test moves it.
-final class TestClock: RouterClock {
+final class TestClock: Scheduler {
     private var now: UInt64 = 1_000_000_000
     /// What passes with each look at the clock: the time that work takes.
     var nanosecondsOfReading: UInt64 = 0
@@ -22,23 +23,8 @@ final class TestClock: RouterClock {
         timers.append((nanoseconds + delay, order, work))
     }
 
-    /// Whether the loop works off a herd: each turn is over when a request comes, and shares are short.
-    var isBesideHerd = false { didSet { isTurnOver = isBesideHerd } }
-    var isTurnOver = false
-
-    func hasHerd(at now: UInt64) -> Bool { isBesideHerd }
-
-    func share(at now: UInt64) -> UInt64 { isBesideHerd ? 250_000 : .max }
-
-    /// While it is set, what is left for after others stays there.
-    var awaitsShortRequest = false { didSet { for work in exchange(&givingWay, with: []) { afterOthers(work) } } }
-    private var givingWay: [() -> Void] = []
-
-    func mustGiveWay() -> Bool { awaitsShortRequest }
-
-    func afterOthers(_ work: @escaping () -> Void) {
-        if awaitsShortRequest { givingWay.append(work) } else { schedule(afterNanoseconds: 0, work) }
-    }
+    var isSliceSpent = false
+    var timeSliceNanoseconds = UInt64.max
 
     /// Moves to the next timer and runs it; false when there is none.
     func advanceToNextTimer() -> Bool {

@@ -1,13 +1,14 @@
+import CairnScheduling
 import CairnSharding
 
 /// Readers that work when they are told to, in the order of what they were given.
-final class TestReaders: ReaderPool {
+final class TestReaders: Workers {
     private var waiting: [() -> Void] = []
 
     var isIdle: Bool { waiting.isEmpty }
 
-    func run<Outcome: Sendable>(
-        _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
+    func submit<Outcome: Sendable>(
+        _ workClass: WorkClass, inputBytes: Int, _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
     ) {
         waiting.append { completion(work()) }
     }

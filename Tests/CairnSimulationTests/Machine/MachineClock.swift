@@ -1,3 +1,4 @@
+import CairnScheduling
 import CairnSharding
 
 /// The clocks of one machine: a monotonic one that may run fast or slow, and a wall clock that may jump.
@@ -29,7 +30,7 @@ struct MachineClock {
 ///
 /// When the process ends, everything is late and every timer goes off: so whatever waits in a task comes to its end, as
 /// it would not in a process that is killed, and no task outlives its run.
-final class ProcessClock: RouterClock {
+final class ProcessClock: Scheduler {
     private weak var process: SimulatedProcess?
     private var timers: [UInt64: () -> Void] = [:]
     private var nextTimer: UInt64 = 0
@@ -54,14 +55,14 @@ final class ProcessClock: RouterClock {
         }
     }
 
-    func hasHerd(at now: UInt64) -> Bool { process.map { !$0.hasEnded && $0.simulation.plan.hasHerds } ?? false }
+    private var isSaturated: Bool { process.map { !$0.hasEnded && $0.simulation.plan.hasHerds } ?? false }
 
     /// Work takes no time here, so chance says when a share is over.
-    var isTurnOver: Bool { hasHerd(at: 0) && process?.machine.random.oneIn(2) == true }
+    var isSliceSpent: Bool { isSaturated && process?.machine.random.oneIn(2) == true }
 
-    func share(at now: UInt64) -> UInt64 { isTurnOver ? 0 : .max }
+    var timeSliceNanoseconds: UInt64 { isSliceSpent ? 0 : .max }
 
-    func afterOthers(_ work: @escaping () -> Void) { schedule(afterNanoseconds: hasHerd(at: 0) ? 1_000_000 : 0, work) }
+    func yield(_ work: @escaping () -> Void) { schedule(afterNanoseconds: isSaturated ? 1_000_000 : 0, work) }
 
     /// Lets all timers go off. True if there were any.
     func fireAll() -> Bool {
