@@ -64,7 +64,9 @@ let package = Package(
         .systemLibrary(name: "CDirectIO"),
         .target(name: "CCRC32C"),
         .target(name: "CStepCount"),
-        .target(name: "CPreemption"),
+        .target(
+            name: "CBuildInfo",
+            cSettings: [.define("CAIRN_COMMIT", to: "\"\(Context.environment["CAIRN_COMMIT"] ?? "unknown")\"")]),
         .target(name: "CPrefetch"),
         .target(name: "CShortSeal", dependencies: ["COpenSSL"]),
         .target(name: "CCryptoLifetime", dependencies: ["COpenSSL"]),
@@ -159,7 +161,7 @@ let package = Package(
         .target(
             name: "CairnServer",
             dependencies: [
-                "CMalloc", "CPreemption",
+                "CMalloc",
                 "CairnBSON", "CairnDefects", "CairnWire", "CairnFiles", "CairnStorage", "CairnRaft", "CairnQuery",
                 "CairnDatabase", "CairnProtocol",
                 "CairnReplication", "CairnReplica", "CairnSecurity", "CairnSharding", "CairnClient",
@@ -185,7 +187,7 @@ let package = Package(
         .executableTarget(
             name: "cairn",
             dependencies: [
-                "CairnBSON", "CairnClient", "CairnDatabase", "CairnProtocol", "CairnFiles", "CairnRaft",
+                "CBuildInfo", "CairnBSON", "CairnClient", "CairnDatabase", "CairnProtocol", "CairnFiles", "CairnRaft",
                 "CairnReplication",
                 "CairnCertificates", "CairnSecurity", "CairnServer", "CairnSharding", "CairnWire",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),

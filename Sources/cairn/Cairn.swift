@@ -1,4 +1,6 @@
 import ArgumentParser
+import CBuildInfo
+import CairnProtocol
 import CairnServer
 
 /// The one executable: each subcommand has a file of its own beside this one.
@@ -12,7 +14,8 @@ struct Cairn: AsyncParsableCommand {
             A node of a cluster:                                 cairn serve --config FILE --node N --data DIR
             A cluster of three on this machine:                  scripts/cluster up
             """,
-        version: CairnVersion.current,
+        version:
+            "\(CairnVersion.current) (commit \(unsafe String(cString: cairn_commit())), level \(Level.known.upperBound))",
         subcommands: [
             Serve.self, Route.self, Status.self, Bench.self, Inspect.self, Key.self, NodeCommand.self, Leader.self,
             ClusterCommand.self, Recover.self, UserCommand.self, CertificateCommand.self, Watch.self,

@@ -56,6 +56,12 @@ import Testing
         #expect(own.agreed(with: NodeID(3)) == nil && own.next(in: layout) == nil)
     }
 
+    @Test func aPeerOfAReleaseThatIsNoLongerSpokenIsToldHowToUpgrade() {
+        var own = node(knowing: Level.known)
+        let old = #expect(throws: ClusterLevel.Mismatch.self) { try own.hear(.implied, from: NodeID(2)) }
+        #expect(old?.reason.hasSuffix("stop all nodes, upgrade them, and start them") == true)
+    }
+
     @Test func anyBytesAreAnOfferThatMakesSenseOrAnError() throws {
         #expect(try LevelOffer(decoding: offer(one...three, at: two).encoded[...]) == offer(one...three, at: two))
         var random = SeededGenerator(seed: 1)

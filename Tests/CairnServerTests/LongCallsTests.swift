@@ -7,7 +7,7 @@ import Testing
 
 @Suite struct LongCallsTests {
     /// Sends the messages over loopback. The other end pings at the first frame, and a pong is sent when that arrives.
-    private func frames(of messages: [[UInt8]], peerSays announcement: [UInt8]) async throws -> [LinkFrame] {
+    private func frames(of messages: [[UInt8]]) async throws -> [LinkFrame] {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let (stream, sink) = AsyncStream.makeStream(of: LinkFrame.self)
         let answerOnce: @Sendable (any Channel, LinkFrameKind) -> EventLoopFuture<Void> = { channel, kind in
@@ -32,7 +32,6 @@ import Testing
         defer { client.close(promise: nil) }
         loop.execute {
             let calls = LongCalls(.request, over: client) { $0 != .max }
-            calls.learn(from: LinkFrame(kind: .pong, payload: ByteBuffer(bytes: announcement)))
             calls.send(.max) { [1] }
             for (call, message) in messages.enumerated() { calls.send(UInt64(call)) { message } }
         }
@@ -53,7 +52,7 @@ import Testing
         var pieces = CallPieces()
         var whole: [UInt64: [UInt8]] = [:]
         var wholeBeforePong: Int?
-        for frame in try await frames(of: messages, peerSays: LongCalls.takesPieces) {
+        for frame in try await frames(of: messages) {
             if frame.kind == .pong {
                 wholeBeforePong = whole.count
             } else if let (call, bytes) = try pieces.add(frame.payload) {
@@ -75,11 +74,6 @@ import Testing
         try await LargeMessages.boundUnread(in: client, ifWithin: isNear ? .hours(1) : .zero).get()
         let after = try await client.getOption(.socketOption(.so_rcvbuf)).get()
         #expect(isNear ? after != before && after <= 2 * LargeMessages.unreadBytesMax : after == before)
-    }
-
-    @Test func anOlderPeerGetsNoPieces() async throws {
-        let frames = try await frames(of: [[UInt8](repeating: 7, count: 2_000_000)], peerSays: [])
-        #expect(frames.map(\.kind) == [.request] && frames[0].payload.readableBytes == 2_000_008)
     }
 
     @Test func randomPiecesGiveAnErrorOrAMessageOfTheAnnouncedLength() {

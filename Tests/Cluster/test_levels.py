@@ -2,13 +2,13 @@
 
 import json
 import pathlib
+import re
 import subprocess
 import threading
 import time
 
 import pytest
 from conftest import Cluster, raw_command
-from pymongo.errors import OperationFailure
 from timing import in_time
 
 pytestmark = pytest.mark.sharded
@@ -42,9 +42,11 @@ def restart(cluster, node, at_level, check=True):
 
 @pytest.fixture
 def old_cluster():
-    cluster = Cluster(environment={"CAIRN_NODE_LEVEL": "1"})
+    cluster = Cluster(environment={"CAIRN_NODE_LEVEL": "6"})
     try:
-        yield cluster.up()
+        cluster.up()
+        wait_until(lambda: all(level(cluster, node) == 6 for node in (1, 2, 3)))
+        yield cluster
     finally:
         cluster.remove()
 
@@ -64,29 +66,29 @@ def test_a_rolling_upgrade_loses_no_write_and_rises_with_the_last_node(old_clust
     writer = threading.Thread(target=write)
     writer.start()
     try:
-        assert last_line_of_status(cluster) == "cluster level 1"
+        wait_until(lambda: last_line_of_status(cluster) == "cluster level 6")
         for node, waited_for in ((1, "2, 3"), (2, "3")):
-            restart(cluster, node, at_level=2)
+            restart(cluster, node, at_level=7)
             cluster.wait_for_leaders()
             before = len(written)
             time.sleep(2.5)
             assert errors == []
             in_time(len(written) > before, "no write for 2.5 s")
-            assert last_line_of_status(cluster) == f"cluster level 1; level 2 is not known to node {waited_for}"
-        restart(cluster, 3, at_level=2)
+            assert last_line_of_status(cluster) == f"cluster level 6; level 7 is not known to node {waited_for}"
+        restart(cluster, 3, at_level=7)
         cluster.wait_for_leaders()
-        wait_until(lambda: all(level(cluster, node) == 2 for node in (1, 2, 3)))
+        wait_until(lambda: all(level(cluster, node) == 7 for node in (1, 2, 3)))
     finally:
         done.set()
         writer.join()
     assert errors == []
     assert [document["_id"] for document in numbers.find().sort("_id")] == written
-    assert last_line_of_status(cluster) == "cluster level 2"
+    assert last_line_of_status(cluster) == "cluster level 7"
 
     # The way back is closed, and the node says so before it touches anything.
-    restart(cluster, 3, at_level=1, check=False)
-    wait_until(lambda: "is too old for it: it knows levels up to 1" in log(cluster, 3))
-    restart(cluster, 3, at_level=2)
+    restart(cluster, 3, at_level=6, check=False)
+    wait_until(lambda: "is too old for it: it knows levels up to 6" in log(cluster, 3))
+    restart(cluster, 3, at_level=7)
     cluster.wait_for_leaders()
     assert cluster.node(3).upgrade.numbers.count_documents({}) == len(written)
 
@@ -94,46 +96,29 @@ def test_a_rolling_upgrade_loses_no_write_and_rises_with_the_last_node(old_clust
 def test_a_node_that_missed_the_rise_is_turned_away_by_name_until_it_is_upgraded(old_cluster):
     cluster = old_cluster
     for node in (1, 2):
-        restart(cluster, node, at_level=2)
+        restart(cluster, node, at_level=7)
     cluster.run("stop", 1)
     # As if node 3 had been lost meanwhile: one node's folder says that the cluster has risen.
     path = next(pathlib.Path(cluster.directory, "node-1").rglob("NODE_ID"))
-    path.write_text(json.dumps({**json.loads(path.read_text()), "level": 2}))
+    path.write_text(json.dumps({**json.loads(path.read_text()), "level": 7}))
     cluster.run("start", 1)
-    wait_until(lambda: level(cluster, 2) == 2)
+    wait_until(lambda: level(cluster, 2) == 7)
 
-    wait_until(lambda: "node 3 (a release that names no level) is too old" in log(cluster, 3))
-    wait_until(lambda: "is too new: it needs level 2" in log(cluster, 1))
+    wait_until(lambda: "is too old: it knows levels up to 6" in log(cluster, 3))
+    wait_until(lambda: "is too new: it needs level 7" in log(cluster, 1))
     cluster.wait_for_leaders(among=[1, 2])
     cluster.node(1).upgrade.numbers.insert_one({"_id": 1})
 
-    restart(cluster, 3, at_level=2)
-    wait_until(lambda: level(cluster, 3) == 2)
+    restart(cluster, 3, at_level=7)
+    wait_until(lambda: level(cluster, 3) == 7)
     assert cluster.node(3).upgrade.numbers.find_one() == {"_id": 1}
 
 
-def test_transactions_wait_for_their_level(old_cluster):
-    cluster = old_cluster
+def test_a_level_that_is_no_longer_spoken_is_refused_by_name(old_cluster):
+    restart(old_cluster, 3, at_level=5, check=False)
+    wait_until(lambda: "5 is not in 6...7" in log(old_cluster, 3))
 
-    def insert():
-        client = cluster.node(1)
-        with client.start_session() as session:
-            documents = [{"_id": n} for n in range(20)]
-            session.with_transaction(lambda _: client.upgrade.numbers.insert_many(documents, session=session))
 
-    with pytest.raises(OperationFailure, match="need cluster level 3"):
-        insert()
-    for node in (1, 2, 3):
-        restart(cluster, node, at_level=3)
-    wait_until(lambda: all(level(cluster, node) == 3 for node in (1, 2, 3)))
-    insert()
-    assert cluster.node(2).upgrade.numbers.count_documents({}) == 20
-    numbers = cluster.client().upgrade.numbers
-    with pytest.raises(OperationFailure, match="need cluster level 4"):
-        numbers.watch()
-    for node in (1, 2, 3):
-        restart(cluster, node, at_level=4)
-    wait_until(lambda: all(level(cluster, node) == 4 for node in (1, 2, 3)))
-    with numbers.watch() as stream:
-        numbers.delete_one({"_id": 7})
-        assert stream.next()["documentKey"] == {"_id": 7}
+def test_the_executable_names_its_version_commit_and_level(old_cluster):
+    printed = subprocess.check_output([old_cluster.environment["CAIRN_BINARY"], "--version"], text=True)
+    assert re.fullmatch(r"\d+\.\d+\.\d+ \(commit \S+, level 7\)\n", printed)

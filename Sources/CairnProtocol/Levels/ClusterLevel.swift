@@ -32,10 +32,14 @@ public struct ClusterLevel: Sendable {
         let name = "node \(peer.rawValue) (\(theirs.release.map { "Cairn \($0)" } ?? "a release that names no level"))"
         let needed = max(level, offer.known.lowerBound)
         guard theirs.known.upperBound >= needed else {
+            let advice =
+                theirs.known.upperBound < offer.known.lowerBound
+                ? "such a release cannot be upgraded node by node: stop all nodes, upgrade them, and start them"
+                : "upgrade node \(peer.rawValue), or raise its node.level"
             throw Mismatch(
                 reason:
                     "\(name) is too old: it knows levels up to \(theirs.known.upperBound), and node \(node.rawValue) "
-                    + "needs level \(needed); upgrade node \(peer.rawValue), or raise its node.level")
+                    + "needs level \(needed); \(advice)")
         }
         let asked = max(theirs.cluster, theirs.known.lowerBound)
         guard asked <= offer.known.upperBound else {

@@ -22,8 +22,8 @@ public struct Level: RawRepresentable, Hashable, Comparable, Sendable, CustomStr
     /// The layout holds what the cluster requires of its nodes, and nodes tell each other their clocks and leases.
     public static let safeguards = Level(rawValue: 7)
 
-    /// The levels that this build can work at.
-    public static let known = first...safeguards
+    /// The levels at which this build works beside other nodes. It opens the folders of older levels too.
+    public static let known = insertionParts...safeguards
 
     public static func < (left: Level, right: Level) -> Bool { left.rawValue < right.rawValue }
 

@@ -212,8 +212,8 @@ public struct NodeConfiguration: Sendable {
         try check(
             (10...60_000).contains(longTurnMilliseconds), "log.long-turn-ms",
             "\(longTurnMilliseconds) is not in 10...60000", "leave it out")
-        let newest = Int(Level.known.upperBound.rawValue)
-        try check((1...newest).contains(level), "node.level", "\(level) is not in 1...\(newest)", "leave it out")
+        let levels = Int(Level.known.lowerBound.rawValue)...Int(Level.known.upperBound.rawValue)
+        try check(levels.contains(level), "node.level", "\(level) is not in \(levels)", "leave it out")
         try check((1...64).contains(eventLoops), "node.event-loops", "\(eventLoops) is not in 1...64", "leave it out")
         try check(
             !clusterName.isEmpty && clusterName.utf8.count <= 64, "cluster.name", "the name is empty or over 64 bytes",

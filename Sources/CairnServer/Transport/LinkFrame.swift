@@ -15,7 +15,7 @@ enum LinkFrameKind: UInt8, Sendable {
     case response = 5
     /// Asks whether the other end is still there, and says what the caller can do; see ``NodeLevels``.
     case ping = 6
-    /// It is. Says what the node can do: ``LongCalls/takesPieces``, then the version of its collation rules.
+    /// It is. Has ``LinkFrame/pingPrefix``, then the version of its collation rules.
     case pong = 7
     /// Why the caller is turned away, before the connection is closed: whether it must end (u8), and a sentence.
     case refusal = 8
@@ -35,6 +35,8 @@ struct LinkFrame: Sendable {
     /// Bytes of the longest frame: the longest message of a client, with room for what routing adds.
     static let byteCountMax = 64 << 20
     static let headerByteCount = 9
+    /// What the payloads of pings and pongs begin with. A node of level 6 sends pieces only to peers that send this.
+    static let pingPrefix: [UInt8] = [1]
 
     var kind: LinkFrameKind
     var payload: ByteBuffer

@@ -7,15 +7,12 @@ import NIOCore
 ///
 /// The payload of a ``LinkFrameKind/piece`` is `call u64 LE ‖ bytes of the whole u32 LE ‖ the next bytes`.
 final class LongCalls {
-    /// The payload of a ping or pong from a node that takes pieces. Older releases send none, and ignore it.
-    static let takesPieces: [UInt8] = [1]
     static let pieceBytes = 256 << 10
 
     private let channel: any Channel
     /// What is sent whole to a peer that takes no pieces.
     private let kind: LinkFrameKind
     private let isWanted: (_ call: UInt64) -> Bool
-    private var peerTakesPieces = false
     /// Not encoded yet, so they cost no memory beyond what their callers or the cache hold.
     private var waiting: Deque<(call: UInt64, encode: @Sendable () -> [UInt8])> = []
     private var encoded: Deque<(call: UInt64, bytes: [UInt8])> = []
@@ -26,11 +23,6 @@ final class LongCalls {
         self.kind = kind
         self.channel = channel
         self.isWanted = isWanted
-    }
-
-    /// Takes in what a ping or pong says about the peer.
-    func learn(from frame: LinkFrame) {
-        peerTakesPieces = frame.payload.readableBytesView.starts(with: Self.takesPieces)
     }
 
     /// - Parameter encode: runs on another thread.
@@ -57,7 +49,7 @@ final class LongCalls {
     /// Gives the socket a piece, and the next one when it has taken that. A write that fails ends the connection.
     private func write(from start: Int) {
         guard let (call, bytes) = encoded.first else { return }
-        let end = peerTakesPieces ? min(start + Self.pieceBytes, bytes.count) : bytes.count
+        let end = min(start + Self.pieceBytes, bytes.count)
         let frame =
             end - start == bytes.count
             ? LinkFrame.buffer(kind: kind, call: call, payload: bytes) : Self.piece(start..<end, of: bytes, call: call)

@@ -4,7 +4,7 @@ import Synchronization
 
 /// A node's ``ClusterLevel``, for all of its threads.
 ///
-/// An offer travels in a ping, behind ``LongCalls/takesPieces``, where releases that name no level do not look. A ping
+/// An offer travels in a ping, behind ``LinkFrame/pingPrefix``, where releases that name no level do not look. A ping
 /// is the second frame of every peer connection, so a caller whose second frame has no offer is of such a release.
 final class NodeLevels: Sendable {
     private let state: Mutex<ClusterLevel>
@@ -21,17 +21,14 @@ final class NodeLevels: Sendable {
     /// The cluster's level.
     var level: Level { Level(rawValue: current.load(ordering: .relaxed)) }
 
-    /// The payload of this node's pings. One that acts as the first level makes no offer, as those releases do.
-    var ping: [UInt8] {
-        let offer = state.withLock { $0.offer }
-        return LongCalls.takesPieces + (offer.known.upperBound == .first ? [] : offer.encoded)
-    }
+    /// The payload of this node's pings.
+    var ping: [UInt8] { LinkFrame.pingPrefix + state.withLock { $0.offer }.encoded }
 
     /// Takes in the offer that a frame makes or implies.
     ///
     /// - Returns: the level at which the two nodes speak.
     func hear(_ frame: LinkFrame, from peer: NodeID) throws(LinkRefusal) -> Level {
-        let bytes = frame.kind == .ping ? frame.payload.readableBytesView.dropFirst(LongCalls.takesPieces.count) : nil
+        let bytes = frame.kind == .ping ? frame.payload.readableBytesView.dropFirst(LinkFrame.pingPrefix.count) : nil
         let offer: LevelOffer
         do throws(ProtocolError) {
             offer = try LevelOffer(decoding: bytes.map { Array($0.prefix(64)) }?[...] ?? [])

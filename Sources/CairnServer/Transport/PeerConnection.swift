@@ -258,9 +258,8 @@ actor PeerConnection: LoopActor {
         if let whole { calls.removeValue(forKey: whole.call)?.answer(.success(whole.bytes[...])) }
         if frame.kind == .pong {
             liveness.heard(peer)
-            let rules = frame.payload.readableBytesView.dropFirst(LongCalls.takesPieces.count).prefix(64)
+            let rules = frame.payload.readableBytesView.dropFirst(LinkFrame.pingPrefix.count).prefix(64)
             liveness.rules.withLock { $0[peer] = String(decoding: rules, as: UTF8.self) }
-            longRequests?.learn(from: frame)
         }
         var payload = frame.payload
         if frame.kind == .clock,

@@ -169,10 +169,9 @@ private final class IncomingPeer {
         case .piece:
             if let whole { execute(whole.call, from: caller.node, byteCount: whole.bytes.count) { whole.bytes } }
         case .ping:
-            longAnswers.learn(from: frame)
             guard !listener.barrier.stopsSending(to: caller.node) else { return }
             var buffer = channel.allocator.buffer(capacity: LinkFrame.headerByteCount)
-            LinkFrame.append(kind: .pong, payload: LongCalls.takesPieces + Collation.rulesVersion.utf8, to: &buffer)
+            LinkFrame.append(kind: .pong, payload: LinkFrame.pingPrefix + Collation.rulesVersion.utf8, to: &buffer)
             channel.writeAndFlush(buffer, promise: nil)
         case .clock:
             guard !listener.barrier.stopsSending(to: caller.node) else { return }

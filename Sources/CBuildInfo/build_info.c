@@ -1,0 +1,3 @@
+#include "CBuildInfo.h"
+
+const char *cairn_commit(void) { return CAIRN_COMMIT; }
