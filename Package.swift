@@ -68,7 +68,6 @@ let package = Package(
             name: "CBuildInfo",
             cSettings: [.define("CAIRN_COMMIT", to: "\"\(Context.environment["CAIRN_COMMIT"] ?? "unknown")\"")]),
         .target(name: "CPrefetch"),
-        .target(name: "CShortSeal", dependencies: ["COpenSSL"]),
         .target(name: "CCryptoLifetime", dependencies: ["COpenSSL"]),
 
         // Deliberate bugs for the tests of the tests. A release build has none of them.
@@ -77,15 +76,26 @@ let package = Package(
             swiftSettings: swiftSettings
                 + [isForTests ? .define("CAIRN_DEFECTS") : .define("CAIRN_DEFECTS", .when(configuration: .debug))]),
 
+        // Time slices, classes of work and admission. The cores see it through `Scheduler` and `Workers`.
+        .target(
+            name: "CairnScheduling",
+            dependencies: [
+                .product(name: "DequeModule", package: "swift-collections"),
+                .product(name: "NIOCore", package: "swift-nio"),
+                .product(name: "NIOPosix", package: "swift-nio"),
+            ],
+            swiftSettings: swiftSettings),
+
         // The cores: synchronous, deterministic, without sockets, clocks, threads or randomness of their own.
         .target(name: "CairnIdentifiers", swiftSettings: swiftSettings),
         .target(name: "CairnBSON", swiftSettings: swiftSettings),
         .target(
-            name: "CairnWire", dependencies: ["CairnBSON", "CCRC32C", "CSnappy", "CZlib"], swiftSettings: swiftSettings),
+            name: "CairnWire", dependencies: ["CCRC32C", "CSnappy", "CZlib", "CairnBSON", "CairnIdentifiers"],
+            swiftSettings: swiftSettings),
         .target(
             name: "CairnFiles",
             dependencies: [
-                "CCRC32C", "CCryptoLifetime", "CDirectIO", "COpenSSL", "CShortSeal", "CSnappy",
+                "CCRC32C", "CCryptoLifetime", "CDirectIO", "COpenSSL", "CSnappy", "CairnIdentifiers",
                 .product(name: "SystemPackage", package: "swift-system"),
             ],
             swiftSettings: swiftSettings),
@@ -126,13 +136,14 @@ let package = Package(
             name: "CairnReplica",
             dependencies: [
                 "CairnBSON", "CairnDatabase", "CairnDefects", "CairnFiles", "CairnProtocol", "CairnQuery", "CairnRaft",
-                "CairnReplication", "CairnStorage", .product(name: "DequeModule", package: "swift-collections"),
+                "CairnReplication", "CairnScheduling", "CairnStorage",
+                .product(name: "DequeModule", package: "swift-collections"),
             ],
             swiftSettings: swiftSettings),
         .target(
             name: "CairnSharding",
             dependencies: [
-                "CairnBSON", "CairnDefects", "CairnProtocol", "CairnQuery", "CairnSecurity",
+                "CairnBSON", "CairnDefects", "CairnProtocol", "CairnQuery", "CairnScheduling", "CairnSecurity",
                 .product(name: "DequeModule", package: "swift-collections"),
             ],
             swiftSettings: swiftSettings),
@@ -140,7 +151,8 @@ let package = Package(
             name: "CairnControl",
             dependencies: [
                 "CairnDatabase", "CairnIdentifiers", "CairnProtocol", "CairnQuery", "CairnReplica", "CairnReplication",
-                "CairnSharding", .product(name: "Logging", package: "swift-log"),
+                "CairnScheduling", "CairnSharding",
+                .product(name: "Logging", package: "swift-log"),
             ],
             swiftSettings: swiftSettings),
 
@@ -149,8 +161,8 @@ let package = Package(
         .target(
             name: "CairnClient",
             dependencies: [
-                "CairnBSON", "CairnCertificates", "CairnProtocol", "CairnQuery", "CairnSecurity", "CairnSharding",
-                "CairnWire",
+                "CairnBSON", "CairnCertificates", "CairnProtocol", "CairnQuery", "CairnScheduling", "CairnSecurity",
+                "CairnSharding", "CairnWire",
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "NIOSSL", package: "swift-nio-ssl"),
@@ -161,11 +173,10 @@ let package = Package(
         .target(
             name: "CairnServer",
             dependencies: [
-                "CMalloc",
-                "CairnBSON", "CairnDefects", "CairnWire", "CairnFiles", "CairnStorage", "CairnRaft", "CairnQuery",
-                "CairnDatabase", "CairnProtocol",
-                "CairnReplication", "CairnReplica", "CairnSecurity", "CairnSharding", "CairnClient",
-                "CairnCertificates", "CairnControl", "CairnIdentifiers",
+                "CMalloc", "CairnBSON", "CairnCertificates", "CairnClient", "CairnControl", "CairnDatabase",
+                "CairnDefects", "CairnFiles", "CairnIdentifiers", "CairnProtocol", "CairnQuery", "CairnRaft",
+                "CairnReplica", "CairnReplication", "CairnScheduling", "CairnSecurity", "CairnSharding", "CairnStorage",
+                "CairnWire",
                 .product(name: "Crypto", package: "swift-crypto"),
                 .product(name: "HummingbirdCore", package: "hummingbird"),
                 .product(name: "NIOSSL", package: "swift-nio-ssl"),
@@ -187,9 +198,8 @@ let package = Package(
         .executableTarget(
             name: "cairn",
             dependencies: [
-                "CBuildInfo", "CairnBSON", "CairnClient", "CairnDatabase", "CairnProtocol", "CairnFiles", "CairnRaft",
-                "CairnReplication",
-                "CairnCertificates", "CairnSecurity", "CairnServer", "CairnSharding", "CairnWire",
+                "CBuildInfo", "CairnBSON", "CairnCertificates", "CairnClient", "CairnDatabase", "CairnFiles",
+                "CairnProtocol", "CairnRaft", "CairnReplication", "CairnServer", "CairnSharding", "CairnWire",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "Configuration", package: "swift-configuration"),
                 .product(name: "Crypto", package: "swift-crypto"),
@@ -225,11 +235,11 @@ let package = Package(
             name: "CairnBSONTests", dependencies: ["CairnBSON", "CairnTestSupport"], swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnWireTests",
-            dependencies: [
-                "CairnBSON", "CairnTestSupport", "CairnWire",
-            ], swiftSettings: suiteSettings),
+            dependencies: ["CairnBSON", "CairnIdentifiers", "CairnTestSupport", "CairnWire"],
+            swiftSettings: suiteSettings),
         .testTarget(
-            name: "CairnFilesTests", dependencies: ["CairnFiles", "CairnSimulator", "CairnTestSupport"],
+            name: "CairnFilesTests",
+            dependencies: ["CairnFiles", "CairnIdentifiers", "CairnSimulator", "CairnTestSupport"],
             swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnStorageTests",
@@ -246,6 +256,9 @@ let package = Package(
             dependencies: [
                 "CairnBSON", "CairnQuery", "CairnTestSupport",
             ], swiftSettings: suiteSettings),
+        .testTarget(
+            name: "CairnSchedulingTests", dependencies: ["CairnScheduling", "CairnTestSupport"],
+            swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnSecurityTests", dependencies: ["CairnBSON", "CairnQuery", "CairnSecurity", "CairnTestSupport"],
             swiftSettings: suiteSettings),
@@ -267,9 +280,9 @@ let package = Package(
         .testTarget(
             name: "CairnShardingTests",
             dependencies: [
-                "CairnBSON", "CairnDatabase", "CairnProtocol", "CairnFiles", "CairnQuery", "CairnRaft",
-                "CairnReplication",
-                "CairnReplica", "CairnSecurity", "CairnSharding", "CairnSimulator", "CairnStorage", "CairnTestSupport",
+                "CairnBSON", "CairnDatabase", "CairnFiles", "CairnProtocol", "CairnQuery", "CairnRaft", "CairnReplica",
+                "CairnReplication", "CairnScheduling", "CairnSecurity", "CairnSharding", "CairnSimulator",
+                "CairnStorage", "CairnTestSupport",
             ],
             exclude: ["Scripts"], swiftSettings: suiteSettings),
         .testTarget(
@@ -279,20 +292,19 @@ let package = Package(
         .testTarget(
             name: "CairnSimulationTests",
             dependencies: [
-                "CairnBSON", "CairnDatabase", "CairnProtocol", "CairnDefects", "CairnFiles", "CairnQuery", "CairnRaft",
-                "CairnReplication", "CairnReplica", "CairnSharding", "CairnSimulator", "CairnStorage",
-                "CairnTestSupport", "CairnControl", "CairnIdentifiers", .product(name: "Logging", package: "swift-log"),
+                "CairnBSON", "CairnControl", "CairnDatabase", "CairnDefects", "CairnFiles", "CairnIdentifiers",
+                "CairnProtocol", "CairnQuery", "CairnRaft", "CairnReplica", "CairnReplication", "CairnScheduling",
+                "CairnSharding", "CairnSimulator", "CairnStorage", "CairnTestSupport",
+                .product(name: "Logging", package: "swift-log"),
             ],
             swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnServerTests",
             dependencies: [
-                "CairnBSON", "CairnClient", "CairnDatabase", "CairnProtocol", "CairnDefects", "CairnFiles",
-                "CairnQuery",
-                "CairnRaft", "CairnReplication", "CairnServer", "CairnReplica", "CairnSecurity", "CairnSharding",
-                "CairnSimulator",
-                "CairnStorage",
-                "CairnTestSupport", "CairnWire", .product(name: "NIOEmbedded", package: "swift-nio"),
+                "CairnBSON", "CairnClient", "CairnDatabase", "CairnDefects", "CairnFiles", "CairnProtocol",
+                "CairnQuery", "CairnRaft", "CairnReplication", "CairnScheduling", "CairnServer", "CairnSharding",
+                "CairnSimulator", "CairnStorage", "CairnTestSupport", "CairnWire",
+                .product(name: "NIOEmbedded", package: "swift-nio"),
             ],
             swiftSettings: suiteSettings),
     ],

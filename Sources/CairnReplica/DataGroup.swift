@@ -170,7 +170,8 @@ public final class DataGroup {
             return completion(.failure(.unavailable("this node does not read several groups together")))
         }
         if request.operation == .interrupt { return completion(.success(interrupt(request))) }
-        if !request.operation.isWrite, readsPutOff.isSlow(request.collection, at: clock.nanoseconds), clock.isSliceSpent {
+        if !request.operation.isWrite, readsPutOff.isSlow(request.collection, at: clock.nanoseconds), clock.isSliceSpent
+        {
             // Many may ask for large documents at once, and each answer takes a while to put together. Quick questions
             // do not wait behind them.
             return putOff(request, completion) { $0.start(request, completion) }

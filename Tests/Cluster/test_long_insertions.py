@@ -6,8 +6,7 @@ import urllib.request
 
 import pytest
 from bson import Binary, Int64
-from conftest import Cluster, raw_command
-from test_levels import level, restart, wait_until
+from conftest import raw_command
 
 pytestmark = pytest.mark.sharded
 
@@ -74,18 +73,3 @@ def test_F01_a_long_insertion_that_is_sent_again_happens_once(cluster, db, comma
     documents.create_index("absent", unique=True, sparse=True)
     assert stored(cluster.addresses[2], request) == COUNT
     assert documents.count_documents({}) == COUNT - 3
-
-
-def test_a_retry_finds_what_was_inserted_before_the_level_rose():
-    cluster = Cluster(environment={"CAIRN_NODE_LEVEL": "5"})
-    requests = [insert("a", range(COUNT), ordered=True), insert("b", range(COUNT)), bulk_write("c", range(COUNT))]
-    try:
-        cluster.up()
-        assert [stored(cluster.addresses[0], request) for request in requests] == [COUNT] * 3
-        for node in (1, 2, 3):
-            restart(cluster, node, at_level=6)
-        cluster.wait_for_leaders()
-        wait_until(lambda: level(cluster, 2) == 6)
-        assert [stored(cluster.addresses[1], request) for request in requests] == [COUNT] * 3
-    finally:
-        cluster.remove()

@@ -1,6 +1,6 @@
 # Sourced by the scripts: what Debian packages they need, and how they get there.
 
-# install_packages build|test|demo|compare|faults|hot-functions|bench-NAME: makes sure that the Debian packages for that
+# install_packages build|test|demo|compare|faults|bench-NAME: makes sure that the Debian packages for that
 # purpose are installed. Where it may not install them it prints the one command that does, and fails.
 install_packages() {
     local wanted=(libpcre2-dev libsnappy-dev libssl-dev zlib1g-dev) missing=() package
@@ -19,7 +19,6 @@ install_packages() {
     bench-instructions) wanted+=(python3 python3-venv binutils valgrind) ;;
     bench-storage) wanted+=(python3 rocksdb-tools) ;;
     bench-mongodb) wanted+=(python3 python3-venv gcc pkg-config libmongoc-dev) ;;
-    hot-functions) wanted+=(python3 linux-perf) ;;
     bench-groups | bench-growth | bench-background | bench-security | bench-streams) wanted+=(python3 python3-venv) ;;
     faults)
         wanted+=(python3 python3-venv)

@@ -113,8 +113,8 @@ public struct NodeConfiguration: Sendable {
     public var tabletsHaveWAL = false
     /// Bytes of the block cache that all groups of the node share; nil for a size that goes by the machine's memory.
     public var cacheBytesMax: Int?
-    /// Threads that read what is not in the cache, and run queries that look at many documents (1 to 256). As many
-    /// again fetch single documents.
+    /// Threads that fetch single documents which are not in the cache (1 to 256). As many again, and two for each core,
+    /// run short queries and other bounded work.
     public var readerThreads = 4
     /// Bytes that the block cache and the memtables of all groups may take together; 0 is room for the cache and 256 MiB, or
     /// for the cache and four memtables if that is more.

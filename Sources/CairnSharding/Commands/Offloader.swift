@@ -60,7 +60,8 @@ final class Offloader {
     /// Does something that copies so many bytes and cannot fail: on another thread when they are many.
     func copying<Value: Sendable>(_ byteCount: Int, _ work: @escaping @Sendable () -> Value) async -> Value {
         guard byteCount > Self.bytesCopiedAtOnce, let workers else { return work() }
-        return await withCheckedContinuation { continuation in workers.submit(.bulk, work) { continuation.resume(returning: $0) }
+        return await withCheckedContinuation { continuation in
+            workers.submit(.bulk, work) { continuation.resume(returning: $0) }
         }
     }
 

@@ -8,7 +8,8 @@ final class TestReaders: Workers {
     var isIdle: Bool { waiting.isEmpty }
 
     func submit<Outcome: Sendable>(
-        _ workClass: WorkClass, inputBytes: Int, _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
+        _ workClass: WorkClass, inputBytes: Int, _ work: @escaping @Sendable () -> Outcome,
+        then completion: @escaping (Outcome) -> Void
     ) {
         waiting.append { completion(work()) }
     }

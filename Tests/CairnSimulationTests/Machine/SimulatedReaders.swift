@@ -6,7 +6,8 @@ final class SimulatedReaders: Workers {
     weak var process: SimulatedProcess?
 
     func submit<Outcome: Sendable>(
-        _ workClass: WorkClass, inputBytes: Int, _ work: @escaping @Sendable () -> Outcome, then completion: @escaping (Outcome) -> Void
+        _ workClass: WorkClass, inputBytes: Int, _ work: @escaping @Sendable () -> Outcome,
+        then completion: @escaping (Outcome) -> Void
     ) {
         guard let process else { return }
         let delay = 20_000 + process.machine.random.next() % 2_000_000
