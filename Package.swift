@@ -87,25 +87,25 @@ let package = Package(
             swiftSettings: swiftSettings),
 
         // The cores: synchronous, deterministic, without sockets, clocks, threads or randomness of their own.
-        .target(name: "CairnIdentifiers", swiftSettings: swiftSettings),
+        .target(name: "CairnBase", swiftSettings: swiftSettings),
         .target(name: "CairnBSON", swiftSettings: swiftSettings),
         .target(
-            name: "CairnWire", dependencies: ["CCRC32C", "CSnappy", "CZlib", "CairnBSON", "CairnIdentifiers"],
+            name: "CairnWire", dependencies: ["CCRC32C", "CSnappy", "CZlib", "CairnBSON", "CairnBase"],
             swiftSettings: swiftSettings),
         .target(
             name: "CairnFiles",
             dependencies: [
-                "CCRC32C", "CCryptoLifetime", "CDirectIO", "COpenSSL", "CSnappy", "CairnIdentifiers",
+                "CCRC32C", "CCryptoLifetime", "CDirectIO", "COpenSSL", "CSnappy", "CairnBase",
                 .product(name: "SystemPackage", package: "swift-system"),
             ],
             swiftSettings: swiftSettings),
         .target(
-            name: "CairnStorage", dependencies: ["CPrefetch", "CairnFiles", "CairnIdentifiers"],
+            name: "CairnStorage", dependencies: ["CPrefetch", "CairnFiles", "CairnBase"],
             swiftSettings: swiftSettings),
         .target(
             name: "CairnRaft",
             dependencies: [
-                "CairnDefects", "CairnIdentifiers", .product(name: "DequeModule", package: "swift-collections"),
+                "CairnDefects", "CairnBase", .product(name: "DequeModule", package: "swift-collections"),
             ],
             swiftSettings: swiftSettings),
         .target(
@@ -119,39 +119,42 @@ let package = Package(
             linkerSettings: [.linkedLibrary("_FoundationICU")]),
         .target(
             name: "CairnProtocol",
-            dependencies: ["CCryptoLifetime", "COpenSSL", "CairnBSON", "CairnIdentifiers", "CairnQuery"],
+            dependencies: ["CCryptoLifetime", "COpenSSL", "CairnBSON", "CairnBase", "CairnQuery"],
             swiftSettings: swiftSettings),
         .target(
             name: "CairnDatabase",
-            dependencies: ["CairnBSON", "CairnDefects", "CairnFiles", "CairnProtocol", "CairnQuery", "CairnStorage"],
+            dependencies: [
+                "CairnBSON", "CairnBase", "CairnDefects", "CairnFiles", "CairnProtocol", "CairnQuery", "CairnStorage",
+            ],
             swiftSettings: swiftSettings),
         .target(
             name: "CairnReplication",
             dependencies: [
-                "CairnDefects", "CairnFiles", "CairnIdentifiers", "CairnRaft", "CairnStorage",
+                "CairnDefects", "CairnFiles", "CairnBase", "CairnRaft", "CairnStorage",
                 .product(name: "DequeModule", package: "swift-collections"),
             ],
             swiftSettings: swiftSettings),
         .target(
             name: "CairnReplica",
             dependencies: [
-                "CairnBSON", "CairnDatabase", "CairnDefects", "CairnFiles", "CairnProtocol", "CairnQuery", "CairnRaft",
-                "CairnReplication", "CairnScheduling", "CairnStorage",
+                "CairnBSON", "CairnBase", "CairnDatabase", "CairnDefects", "CairnFiles", "CairnProtocol", "CairnQuery",
+                "CairnRaft", "CairnReplication", "CairnScheduling", "CairnStorage",
                 .product(name: "DequeModule", package: "swift-collections"),
             ],
             swiftSettings: swiftSettings),
         .target(
-            name: "CairnSharding",
+            name: "CairnRouter",
             dependencies: [
-                "CairnBSON", "CairnDefects", "CairnProtocol", "CairnQuery", "CairnScheduling", "CairnSecurity",
+                "CairnBSON", "CairnBase", "CairnDefects", "CairnProtocol", "CairnQuery", "CairnScheduling",
+                "CairnSecurity",
                 .product(name: "DequeModule", package: "swift-collections"),
             ],
             swiftSettings: swiftSettings),
         .target(
             name: "CairnControl",
             dependencies: [
-                "CairnDatabase", "CairnIdentifiers", "CairnProtocol", "CairnQuery", "CairnReplica", "CairnReplication",
-                "CairnScheduling", "CairnSharding",
+                "CairnDatabase", "CairnBase", "CairnProtocol", "CairnQuery", "CairnReplica", "CairnReplication",
+                "CairnScheduling", "CairnRouter",
                 .product(name: "Logging", package: "swift-log"),
             ],
             swiftSettings: swiftSettings),
@@ -161,8 +164,8 @@ let package = Package(
         .target(
             name: "CairnClient",
             dependencies: [
-                "CairnBSON", "CairnCertificates", "CairnProtocol", "CairnQuery", "CairnScheduling", "CairnSecurity",
-                "CairnSharding", "CairnWire",
+                "CairnBSON", "CairnBase", "CairnCertificates", "CairnProtocol", "CairnQuery", "CairnRouter",
+                "CairnScheduling", "CairnSecurity", "CairnWire",
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "NIOSSL", package: "swift-nio-ssl"),
@@ -174,8 +177,8 @@ let package = Package(
             name: "CairnServer",
             dependencies: [
                 "CMalloc", "CairnBSON", "CairnCertificates", "CairnClient", "CairnControl", "CairnDatabase",
-                "CairnDefects", "CairnFiles", "CairnIdentifiers", "CairnProtocol", "CairnQuery", "CairnRaft",
-                "CairnReplica", "CairnReplication", "CairnScheduling", "CairnSecurity", "CairnSharding", "CairnStorage",
+                "CairnDefects", "CairnFiles", "CairnBase", "CairnProtocol", "CairnQuery", "CairnRaft",
+                "CairnReplica", "CairnReplication", "CairnScheduling", "CairnSecurity", "CairnRouter", "CairnStorage",
                 "CairnWire",
                 .product(name: "Crypto", package: "swift-crypto"),
                 .product(name: "HummingbirdCore", package: "hummingbird"),
@@ -198,8 +201,9 @@ let package = Package(
         .executableTarget(
             name: "cairn",
             dependencies: [
-                "CBuildInfo", "CairnBSON", "CairnCertificates", "CairnClient", "CairnDatabase", "CairnFiles",
-                "CairnProtocol", "CairnRaft", "CairnReplication", "CairnServer", "CairnSharding", "CairnWire",
+                "CBuildInfo", "CairnBSON", "CairnBase", "CairnCertificates", "CairnClient", "CairnDatabase",
+                "CairnFiles", "CairnProtocol", "CairnRaft", "CairnReplication", "CairnRouter", "CairnServer",
+                "CairnWire",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "Configuration", package: "swift-configuration"),
                 .product(name: "Crypto", package: "swift-crypto"),
@@ -225,7 +229,7 @@ let package = Package(
         .target(
             name: "CairnTestSupport",
             dependencies: [
-                "CairnBSON", "CairnIdentifiers", .product(name: "HeapModule", package: "swift-collections"),
+                "CairnBSON", "CairnBase", .product(name: "HeapModule", package: "swift-collections"),
             ],
             path: "Tests/CairnTestSupport", swiftSettings: testSettings),
         .target(
@@ -235,11 +239,11 @@ let package = Package(
             name: "CairnBSONTests", dependencies: ["CairnBSON", "CairnTestSupport"], swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnWireTests",
-            dependencies: ["CairnBSON", "CairnIdentifiers", "CairnTestSupport", "CairnWire"],
+            dependencies: ["CairnBSON", "CairnBase", "CairnTestSupport", "CairnWire"],
             swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnFilesTests",
-            dependencies: ["CairnFiles", "CairnIdentifiers", "CairnSimulator", "CairnTestSupport"],
+            dependencies: ["CairnFiles", "CairnBase", "CairnSimulator", "CairnTestSupport"],
             swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnStorageTests",
@@ -249,7 +253,7 @@ let package = Package(
             swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnRaftTests",
-            dependencies: ["CairnDefects", "CairnIdentifiers", "CairnRaft", "CairnTestSupport"],
+            dependencies: ["CairnDefects", "CairnBase", "CairnRaft", "CairnTestSupport"],
             exclude: ["Scripts"], swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnQueryTests",
@@ -265,44 +269,43 @@ let package = Package(
         .testTarget(
             name: "CairnDatabaseTests",
             dependencies: [
-                "CairnBSON", "CairnDatabase", "CairnProtocol", "CairnFiles", "CairnQuery", "CairnSimulator",
-                "CairnStorage",
-                "CairnTestSupport",
+                "CairnBSON", "CairnBase", "CairnDatabase", "CairnFiles", "CairnProtocol", "CairnQuery",
+                "CairnSimulator", "CairnStorage", "CairnTestSupport",
             ],
             exclude: ["Scripts"], swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnReplicationTests",
             dependencies: [
-                "CairnFiles", "CairnRaft", "CairnReplication", "CairnSimulator", "CairnStorage",
+                "CairnBase", "CairnFiles", "CairnRaft", "CairnReplication", "CairnSimulator", "CairnStorage",
                 "CairnTestSupport",
             ],
             swiftSettings: suiteSettings),
         .testTarget(
-            name: "CairnShardingTests",
+            name: "CairnRouterTests",
             dependencies: [
-                "CairnBSON", "CairnDatabase", "CairnFiles", "CairnProtocol", "CairnQuery", "CairnRaft", "CairnReplica",
-                "CairnReplication", "CairnScheduling", "CairnSecurity", "CairnSharding", "CairnSimulator",
+                "CairnBSON", "CairnBase", "CairnDatabase", "CairnFiles", "CairnProtocol", "CairnQuery", "CairnRaft",
+                "CairnReplica", "CairnReplication", "CairnRouter", "CairnScheduling", "CairnSecurity", "CairnSimulator",
                 "CairnStorage", "CairnTestSupport",
             ],
             exclude: ["Scripts"], swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnControlTests",
-            dependencies: ["CairnControl", "CairnIdentifiers", "CairnProtocol", "CairnQuery"],
+            dependencies: ["CairnControl", "CairnBase", "CairnProtocol", "CairnQuery"],
             swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnSimulationTests",
             dependencies: [
-                "CairnBSON", "CairnControl", "CairnDatabase", "CairnDefects", "CairnFiles", "CairnIdentifiers",
+                "CairnBSON", "CairnControl", "CairnDatabase", "CairnDefects", "CairnFiles", "CairnBase",
                 "CairnProtocol", "CairnQuery", "CairnRaft", "CairnReplica", "CairnReplication", "CairnScheduling",
-                "CairnSharding", "CairnSimulator", "CairnStorage", "CairnTestSupport",
+                "CairnRouter", "CairnSimulator", "CairnStorage", "CairnTestSupport",
                 .product(name: "Logging", package: "swift-log"),
             ],
             swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnServerTests",
             dependencies: [
-                "CairnBSON", "CairnClient", "CairnDatabase", "CairnDefects", "CairnFiles", "CairnProtocol",
-                "CairnQuery", "CairnRaft", "CairnReplication", "CairnScheduling", "CairnServer", "CairnSharding",
+                "CairnBSON", "CairnBase", "CairnClient", "CairnDatabase", "CairnDefects", "CairnFiles", "CairnProtocol",
+                "CairnQuery", "CairnRaft", "CairnReplication", "CairnRouter", "CairnScheduling", "CairnServer",
                 "CairnSimulator", "CairnStorage", "CairnTestSupport", "CairnWire",
                 .product(name: "NIOEmbedded", package: "swift-nio"),
             ],
@@ -317,7 +320,7 @@ if Context.environment["CAIRN_FOR_FUZZING"] == "1" {
         .executableTarget(
             name: "fuzzer",
             dependencies: [
-                "CairnBSON", "CairnDatabase", "CairnFiles", "CairnProtocol", "CairnQuery", "CairnRaft",
+                "CairnBSON", "CairnBase", "CairnDatabase", "CairnFiles", "CairnProtocol", "CairnQuery", "CairnRaft",
                 "CairnReplication", "CairnSecurity", "CairnSimulator", "CairnStorage", "CairnWire",
             ],
             path: "Tests/Fuzzer", swiftSettings: testSettings + [.unsafeFlags(["-parse-as-library"])]))

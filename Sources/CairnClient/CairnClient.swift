@@ -1,6 +1,7 @@
 public import CairnBSON
+import CairnProtocol
 import CairnScheduling
-import CairnSharding
+import CairnRouter
 import CairnWire
 public import NIOCore
 import NIOPosix

@@ -1,6 +1,6 @@
 public import CairnBSON
 import CairnQuery
-import CairnSharding
+import CairnRouter
 
 /// A place in the order of all changes. Keep it with what was made of the changes, and go on from it later.
 public struct ResumeToken: Hashable, Comparable, Sendable, Codable, LosslessStringConvertible {

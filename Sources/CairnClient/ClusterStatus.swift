@@ -1,5 +1,6 @@
 public import CairnBSON
-import CairnSharding
+import CairnProtocol
+import CairnRouter
 public import NIOCore
 
 /// What the nodes of a cluster say of themselves at one moment.

@@ -1,6 +1,6 @@
 import CairnBSON
 import CairnQuery
-import CairnSharding
+import CairnRouter
 import Synchronization
 
 /// One try of a transaction. What is done through its databases and collections belongs to it.

@@ -1,5 +1,7 @@
 import CairnBSON
+import CairnBase
 import CairnDefects
+import CairnProtocol
 import CairnQuery
 import CairnStorage
 

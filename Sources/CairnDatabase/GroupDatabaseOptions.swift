@@ -1,4 +1,5 @@
 import CairnDefects
+import CairnProtocol
 import CairnQuery
 
 /// How a group's database behaves; the defaults suit a node of the cluster.

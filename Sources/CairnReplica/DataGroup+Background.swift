@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnDatabase
+import CairnProtocol
 
 extension DataGroup {
     /// Notes that a request was evaluated.

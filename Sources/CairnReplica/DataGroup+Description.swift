@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnDatabase
+import CairnProtocol
 
 // What a request is about, in a line of the log: the operation, the collection, and the shape of what it asks. Values
 // are left out.

@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnDatabase
+import CairnProtocol
 
 // Documents whose time is over are deleted by the group that has them: its leader goes over the indexes that say so
 // about once a minute, in steps that each are one request like a client's. What a step may delete is decided when it is

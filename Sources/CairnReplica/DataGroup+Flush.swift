@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnDatabase
+import CairnProtocol
 import CairnRaft
 import CairnReplication
 import CairnScheduling

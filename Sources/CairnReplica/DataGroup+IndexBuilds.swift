@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnDatabase
+import CairnProtocol
 
 // An index is filled by the router that was told to make it, step by step. When that router dies, the leader of each
 // group goes on: the index is in the catalog, clients see it, and writes maintain it already, so it must be finished.

@@ -1,4 +1,5 @@
 import CairnDatabase
+import CairnProtocol
 import CairnQuery
 
 // Large writes are evaluated in time slices, between which other requests go first; see `LargeWriteGate`.

@@ -1,4 +1,5 @@
 import CairnDatabase
+import CairnProtocol
 
 // Reads for which a turn has no time. Together they have one place among the loop's work, however many they are.
 extension DataGroup {

@@ -1,5 +1,7 @@
 import CairnBSON
+import CairnBase
 import CairnDatabase
+import CairnProtocol
 import CairnQuery
 import CairnScheduling
 

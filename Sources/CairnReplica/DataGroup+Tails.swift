@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnDatabase
+import CairnProtocol
 import CairnQuery
 
 // A read at the end of a capped collection may wait for what comes next. It is asked for again when an insertion has

@@ -1,4 +1,5 @@
 import CairnDatabase
+import CairnProtocol
 
 // Requests that wait for a transaction's end.
 extension DataGroup {

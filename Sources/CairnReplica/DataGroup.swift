@@ -1,7 +1,9 @@
 import CairnBSON
+import CairnBase
 import CairnDatabase
 import CairnDefects
 import CairnFiles
+import CairnProtocol
 import CairnQuery
 import CairnRaft
 import CairnReplication

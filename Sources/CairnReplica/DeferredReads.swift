@@ -1,4 +1,5 @@
 import CairnDatabase
+import CairnProtocol
 import CairnScheduling
 
 /// The reads that wait for a later iteration of the loop, and the collections whose reads are likely to have to.

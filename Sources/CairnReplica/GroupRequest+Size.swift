@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnDatabase
+import CairnProtocol
 
 extension GroupRequest {
     /// Whether it looks like what a client expects to be answered at once.

@@ -1,4 +1,5 @@
 import CairnDatabase
+import CairnProtocol
 
 /// A request and whom to answer. An object, because it goes from hand to hand and refers to much.
 final class Waiting {

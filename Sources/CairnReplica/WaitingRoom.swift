@@ -1,4 +1,5 @@
 import CairnDatabase
+import CairnProtocol
 import CairnRaft
 import CairnScheduling
 import DequeModule

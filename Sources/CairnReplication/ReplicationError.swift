@@ -1,4 +1,5 @@
-public import CairnRaft
+import CairnBase
+import CairnRaft
 
 /// What went wrong while hosting a group, and what the caller can do about it.
 public struct ReplicationError: Error, Hashable, Sendable, CustomStringConvertible {

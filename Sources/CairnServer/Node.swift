@@ -1,11 +1,12 @@
 import CairnBSON
+import CairnBase
 import CairnDatabase
 import CairnDefects
 import CairnFiles
 import CairnRaft
 import CairnReplication
 import CairnScheduling
-import CairnSharding
+import CairnRouter
 import CairnStorage
 import Logging
 import NIOCore

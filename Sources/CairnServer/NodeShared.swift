@@ -1,9 +1,10 @@
 import CairnBSON
 import CairnDatabase
 import CairnFiles
+import CairnProtocol
 import CairnQuery
 import CairnScheduling
-import CairnSharding
+import CairnRouter
 import Logging
 import NIOCore
 import NIOPosix

@@ -1,7 +1,8 @@
 import CairnClient
+import CairnProtocol
 import CairnReplication
 import CairnScheduling
-import CairnSharding
+import CairnRouter
 import Logging
 import NIOCore
 import NIOPosix

@@ -1,2 +1,2 @@
 // Programs name `Version` with no other import than this library's.
-@_exported import CairnIdentifiers
+@_exported import CairnBase

@@ -1,4 +1,4 @@
-import CairnIdentifiers
+import CairnBase
 
 /// Cuts a stream of bytes into messages.
 ///

@@ -1,4 +1,4 @@
-import CairnIdentifiers
+import CairnBase
 
 /// The 16 bytes that open every message of MongoDB's wire protocol: four little-endian 32-bit integers.
 ///

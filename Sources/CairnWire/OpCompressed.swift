@@ -1,6 +1,6 @@
 import CSnappy
 import CZlib
-import CairnIdentifiers
+import CairnBase
 
 /// The compressors that two ends can agree on in `hello`.
 public enum Compressor: UInt8, Sendable, CaseIterable {

@@ -1,6 +1,6 @@
 import CCRC32C
 import CairnBSON
-import CairnIdentifiers
+import CairnBase
 
 /// MongoDB's message for commands and their replies: flags, one body document, and named sequences of documents
 /// that stand for array fields of the body.

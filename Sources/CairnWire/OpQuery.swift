@@ -1,5 +1,5 @@
 import CairnBSON
-import CairnIdentifiers
+import CairnBase
 
 /// The query of the protocol's first generation. Drivers still open a connection with it (`isMaster` on
 /// `admin.$cmd`), so commands on `$cmd` are understood; nothing else is.

@@ -1,4 +1,4 @@
-import CairnIdentifiers
+import CairnBase
 
 /// Reads the fields of a message.
 typealias WireReader = BasicByteReader<ArraySlice<UInt8>, WireError>

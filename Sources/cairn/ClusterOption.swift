@@ -1,7 +1,8 @@
 import ArgumentParser
 import CairnBSON
 import CairnClient
-import CairnSharding
+import CairnProtocol
+import CairnRouter
 import Foundation
 import NIOCore
 import NIOPosix

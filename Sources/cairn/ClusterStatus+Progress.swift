@@ -1,7 +1,8 @@
+import CairnBase
 import CairnClient
 import CairnRaft
 import CairnReplication
-import CairnSharding
+import CairnRouter
 
 // What is, beside what is planned.
 extension ClusterStatus {

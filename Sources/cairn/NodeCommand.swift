@@ -1,9 +1,11 @@
 import ArgumentParser
 import CairnBSON
+import CairnBase
 import CairnClient
+import CairnProtocol
 import CairnRaft
 import CairnServer
-import CairnSharding
+import CairnRouter
 
 /// `cairn node`: nodes join and leave while clients write.
 struct NodeCommand: AsyncParsableCommand {

@@ -1,4 +1,5 @@
 import ArgumentParser
+import CairnBase
 import CairnRaft
 import CairnServer
 

@@ -20,11 +20,11 @@ CLIENT_MODULES = {
     "CairnBSON",
     "CairnClient",
     "CairnDefects",
-    "CairnIdentifiers",
+    "CairnBase",
     "CairnProtocol",
     "CairnQuery",
     "CairnSecurity",
-    "CairnSharding",
+    "CairnRouter",
     "CairnWire",
 }
 # A user has none of the tests' settings, such as the one that opens the modules to tests.

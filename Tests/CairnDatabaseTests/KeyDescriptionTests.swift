@@ -1,5 +1,7 @@
 import CairnBSON
+import CairnBase
 import CairnFiles
+import CairnProtocol
 import CairnStorage
 import CairnTestSupport
 import Testing

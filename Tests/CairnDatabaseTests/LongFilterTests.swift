@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnProtocol
 import CairnQuery
 import CairnTestSupport
 import Testing

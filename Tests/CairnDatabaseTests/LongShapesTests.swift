@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnProtocol
 import Testing
 
 @testable import CairnDatabase

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnProtocol
 import CairnSimulator
 import Testing
 

@@ -1,4 +1,5 @@
 import CairnDatabase
+import CairnProtocol
 import Testing
 
 @Suite struct SlotSetTests {

@@ -1,4 +1,4 @@
-import CairnIdentifiers
+import CairnBase
 import CairnSimulator
 import CairnTestSupport
 import Testing

@@ -1,4 +1,4 @@
-import CairnIdentifiers
+import CairnBase
 import Testing
 
 @Suite struct SerialNumberTests {

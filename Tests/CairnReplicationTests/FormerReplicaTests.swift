@@ -1,3 +1,4 @@
+import CairnBase
 import CairnFiles
 import CairnRaft
 import CairnSimulator

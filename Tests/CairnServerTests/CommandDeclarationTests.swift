@@ -1,6 +1,7 @@
 import CairnBSON
 import CairnClient
-import CairnSharding
+import CairnProtocol
+import CairnRouter
 import Foundation
 import NIOPosix
 import Testing

@@ -1,6 +1,6 @@
 import CairnBSON
 import CairnQuery
-import CairnSharding
+import CairnRouter
 import CairnWire
 import Testing
 

@@ -1,3 +1,4 @@
+import CairnBase
 import CairnDefects
 import CairnProtocol
 import CairnRaft

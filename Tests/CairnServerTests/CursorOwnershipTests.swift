@@ -1,12 +1,14 @@
 import CairnBSON
+import CairnBase
 import CairnDatabase
+import CairnProtocol
 import CairnQuery
 import CairnRaft
 import CairnReplication
 import CairnScheduling
 import Testing
 
-@testable import CairnSharding
+@testable import CairnRouter
 
 /// Cursors end with their sessions, and those of no session when nobody asks for them.
 @Suite struct CursorOwnershipTests {

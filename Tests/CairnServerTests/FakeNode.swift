@@ -1,6 +1,8 @@
 import CairnBSON
+import CairnBase
+import CairnProtocol
 import CairnRaft
-import CairnSharding
+import CairnRouter
 import CairnWire
 import NIOCore
 import NIOPosix

@@ -1,8 +1,10 @@
 import CairnBSON
+import CairnBase
 import CairnClient
 import CairnDatabase
+import CairnProtocol
 import CairnQuery
-import CairnSharding
+import CairnRouter
 import NIOConcurrencyHelpers
 import Testing
 

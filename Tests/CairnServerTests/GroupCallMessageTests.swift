@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnBase
 import CairnProtocol
 import CairnWire
 import Testing

@@ -1,6 +1,8 @@
+import CairnBase
 import CairnFiles
+import CairnProtocol
 import CairnRaft
-import CairnSharding
+import CairnRouter
 import CairnSimulator
 import Foundation
 import NIOCore

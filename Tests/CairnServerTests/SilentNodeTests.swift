@@ -1,9 +1,11 @@
 import CairnBSON
+import CairnBase
 import CairnClient
 import CairnDatabase
+import CairnProtocol
 import CairnRaft
 import CairnReplication
-import CairnSharding
+import CairnRouter
 import CairnWire
 import NIOConcurrencyHelpers
 import NIOCore

@@ -1,3 +1,4 @@
+import CairnBase
 import CairnReplication
 import CairnStorage
 import Testing

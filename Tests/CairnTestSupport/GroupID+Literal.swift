@@ -1,4 +1,4 @@
-import CairnIdentifiers
+import CairnBase
 
 /// Tests name groups by number. The product does not, so that no other number is taken for a group.
 extension GroupID: ExpressibleByIntegerLiteral {

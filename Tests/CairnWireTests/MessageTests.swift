@@ -1,5 +1,5 @@
 import CairnBSON
-import CairnIdentifiers
+import CairnBase
 import CairnTestSupport
 import Testing
 

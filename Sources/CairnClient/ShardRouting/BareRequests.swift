@@ -1,5 +1,7 @@
 import CairnBSON
-import CairnSharding
+import CairnBase
+import CairnProtocol
+import CairnRouter
 import CairnWire
 import NIOCore
 

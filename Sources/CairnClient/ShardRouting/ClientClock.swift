@@ -1,5 +1,5 @@
 import CairnScheduling
-import CairnSharding
+import CairnRouter
 import Glibc
 import NIOCore
 

@@ -1,6 +1,7 @@
+import CairnProtocol
 import CairnQuery
 import CairnBSON
-import CairnSharding
+import CairnRouter
 import NIOCore
 
 /// Asks nodes of a cluster what the cluster consists of.

@@ -1,4 +1,4 @@
-import CairnIdentifiers
+import CairnBase
 import CairnProtocol
 
 /// What a ``ClusterController`` has its runtime do. The actions of one tick are carried out in their order.

@@ -1,4 +1,4 @@
-import CairnIdentifiers
+import CairnBase
 import CairnProtocol
 
 /// Where a ``ClusterController`` runs, and what the operator has chosen.

@@ -1,4 +1,4 @@
-import CairnIdentifiers
+import CairnBase
 import CairnProtocol
 
 /// Decides, on the meta group's leader, which nodes are lost and which are back.

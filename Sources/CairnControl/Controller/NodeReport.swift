@@ -1,4 +1,4 @@
-import CairnIdentifiers
+import CairnBase
 import CairnProtocol
 
 /// What one event loop of a node knows of the cluster at one moment.

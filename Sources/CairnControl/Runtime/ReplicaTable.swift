@@ -1,5 +1,5 @@
 import CairnDatabase
-import CairnIdentifiers
+import CairnBase
 import CairnProtocol
 import CairnReplica
 import CairnReplication

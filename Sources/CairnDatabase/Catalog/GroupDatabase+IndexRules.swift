@@ -1,3 +1,5 @@
+import CairnProtocol
+
 extension GroupDatabase {
     /// The collections that need indexes made by this build's rules, and which of theirs are to be replaced.
     public var outdatedIndexes: [(collection: CollectionDescriptor, indexes: [IndexID])] {

@@ -1,3 +1,4 @@
+import CairnProtocol
 import CairnStorage
 
 // A group's log records the cluster's level before anything of that level is written to it. So a replica that knows too

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnProtocol
 import CairnQuery
 
 /// One entry of an index: its key, and what ``EntryValue`` makes of the document.

@@ -1,3 +1,5 @@
+import CairnProtocol
+
 /// The values of a collection's unique indexes that writes have taken, given up or locked since some moment.
 ///
 /// Safety (`@unchecked Sendable`): other threads only carry it back to its loop.

@@ -1,3 +1,4 @@
+import CairnBase
 import CairnStorage
 import Synchronization
 

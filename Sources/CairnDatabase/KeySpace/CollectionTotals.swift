@@ -1,3 +1,4 @@
+import CairnProtocol
 import CairnStorage
 
 /// How many documents a group has of a collection, and how many bytes these have, index entries aside.

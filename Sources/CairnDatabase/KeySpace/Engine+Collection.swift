@@ -1,3 +1,4 @@
+import CairnProtocol
 import CairnStorage
 
 extension Engine {

@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnFiles
+import CairnProtocol
 import CairnStorage
 
 /// The keys of a tablet in words, for people who look into files.

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnProtocol
 
 /// How keys of a tablet are laid out; section 7 of the architecture, and <doc:KeySpace>.
 ///

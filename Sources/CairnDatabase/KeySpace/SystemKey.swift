@@ -1,3 +1,5 @@
+import CairnBase
+import CairnProtocol
 import CairnStorage
 
 /// A key of the system's space, collection 0: what a group keeps for itself, replicated as documents are.

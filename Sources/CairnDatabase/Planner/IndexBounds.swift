@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnProtocol
 import CairnQuery
 
 /// A stretch of keys of a tablet: from `lower` up to, and without, `upper`.

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnProtocol
 import CairnQuery
 
 /// The other collections that a pipeline joins with, where the group that runs it has them whole: nothing has to travel then.

@@ -1,3 +1,5 @@
+import CairnBase
+import CairnProtocol
 import CairnStorage
 
 /// What a request sees: the engine at a version, and over it the layers of writes that are not applied.

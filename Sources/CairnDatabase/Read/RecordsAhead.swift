@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnProtocol
 import CairnStorage
 
 /// The records that the next index entries lead to, looked up together.

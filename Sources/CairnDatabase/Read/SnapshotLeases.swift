@@ -1,3 +1,5 @@
+import CairnBase
+import CairnProtocol
 import CairnStorage
 
 /// The versions that a tablet keeps beyond its history, because cursors of routers still read at them. Each is kept for

@@ -1,3 +1,4 @@
+import CairnProtocol
 import CairnStorage
 
 /// A large log entry, with all that is costly about applying it done.

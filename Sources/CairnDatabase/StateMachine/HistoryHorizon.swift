@@ -1,3 +1,5 @@
+import CairnBase
+import CairnProtocol
 import CairnStorage
 
 /// Decides below which version a tablet may forget what was superseded, and when it looks for that.

@@ -1,3 +1,5 @@
+import CairnBase
+import CairnProtocol
 import CairnStorage
 
 /// A value that all replicas have in pieces before the entry that writes it; see ``Shipment``.

@@ -1,4 +1,6 @@
+import CairnBase
 import CairnFiles
+import CairnProtocol
 import CairnStorage
 
 /// What a log entry of a group carries: a batch of physical writes and the version at which they take effect.

@@ -1,3 +1,5 @@
+import CairnBase
+import CairnProtocol
 import CairnStorage
 
 /// A group's records of changes, under the system's keys, in the order of their positions (``ChangePosition``).

@@ -1,4 +1,6 @@
+import CairnBase
 import CairnDefects
+import CairnProtocol
 import CairnQuery
 import CairnStorage
 

@@ -1,4 +1,6 @@
 import CairnBSON
+import CairnBase
+import CairnProtocol
 
 /// In which order the statements of ordered requests have written documents that nobody records, in the open batch.
 ///

@@ -1,3 +1,5 @@
+import CairnProtocol
+
 /// Who holds which lock. A lock is the key of a record, or the beginning that all entries of one value in a unique
 /// index have.
 struct Locks {

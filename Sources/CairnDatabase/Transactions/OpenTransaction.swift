@@ -1,3 +1,5 @@
+import CairnBase
+import CairnProtocol
 import CairnStorage
 
 /// What a leader holds of one transaction: its writes over its snapshot, and its locks.

@@ -1,3 +1,5 @@
+import CairnBase
+import CairnProtocol
 import CairnStorage
 
 /// What a group's log says of a transaction that it commits together with others, or in several entries.

@@ -1,3 +1,5 @@
+import CairnBase
+import CairnProtocol
 import CairnStorage
 
 /// The transactions of which a leader holds something, and their locks.

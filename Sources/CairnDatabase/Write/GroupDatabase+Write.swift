@@ -1,3 +1,4 @@
+import CairnProtocol
 import CairnQuery
 import CairnStorage
 

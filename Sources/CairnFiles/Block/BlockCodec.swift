@@ -1,4 +1,4 @@
-import CairnIdentifiers
+import CairnBase
 
 /// The one pipeline by which blocks of every file kind get to the disk and back: serialised bytes → compressed where it
 /// pays → sealed where the file has a cipher → checksummed for their place.

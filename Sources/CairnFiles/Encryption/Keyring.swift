@@ -1,4 +1,4 @@
-import CairnIdentifiers
+import CairnBase
 import Synchronization
 
 /// The data keys of one data folder, in a file that only the master key opens.

@@ -1,4 +1,4 @@
-import CairnIdentifiers
+import CairnBase
 
 /// What stands in a keyring's file. Layout: <doc:CairnFiles>.
 ///

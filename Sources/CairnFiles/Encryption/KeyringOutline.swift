@@ -1,4 +1,4 @@
-import CairnIdentifiers
+import CairnBase
 
 /// What a keyring's file says without its master key: how many data keys it holds, which, and which of them is active.
 ///

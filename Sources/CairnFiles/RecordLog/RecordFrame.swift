@@ -1,5 +1,5 @@
 import CCRC32C
-import CairnIdentifiers
+import CairnBase
 
 /// The 24 bytes before each record's body.
 ///

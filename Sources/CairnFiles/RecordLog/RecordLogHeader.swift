@@ -1,4 +1,4 @@
-import CairnIdentifiers
+import CairnBase
 
 /// The first 64 bytes of a record log: what it is, and which life of the file this is.
 ///

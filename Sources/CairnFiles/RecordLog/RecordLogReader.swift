@@ -1,4 +1,4 @@
-import CairnIdentifiers
+import CairnBase
 
 /// One record that was read back whole.
 public struct LogRecord: Sendable, Hashable {

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnBase
 import CairnQuery
 
 /// What comes with a batch of `find`, `aggregate` or `getMore`.

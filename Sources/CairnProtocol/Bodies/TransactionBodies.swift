@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnBase
 
 /// Asks a group to commit its part of a transaction.
 package struct CommitBody: OperationBody {

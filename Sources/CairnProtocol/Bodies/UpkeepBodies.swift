@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnBase
 
 /// A collection's descriptor, for a group that lacks it or has an older one.
 package struct InstallBody: OperationBody {

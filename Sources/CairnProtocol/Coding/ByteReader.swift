@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnBase
 
 /// Reads what `ByteWriter` wrote, from a peer that may be broken.
 package typealias ByteReader = BasicByteReader<ArraySlice<UInt8>, ProtocolError>

@@ -1,3 +1,5 @@
+import CairnBase
+
 /// What a router addresses: a group, and the key space in which that group keeps its part of a collection.
 ///
 /// Each group has one part, under the collection's own number. Only this file relies on that.

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnBase
 
 /// A range of a collection's slots and the group that owns it.
 public struct Chunk: Hashable, Sendable {

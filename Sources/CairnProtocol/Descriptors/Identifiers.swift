@@ -1,3 +1,5 @@
+import CairnBase
+
 /// The number that a collection's keys start with, given out once by the catalog and never again.
 ///
 /// Zero is the system's own space (`SystemKey`), so a user's collection starts at 1.

@@ -1,4 +1,5 @@
 public import CairnBSON
+import CairnBase
 
 extension ClusterLayout {
     /// The layout as the meta group stores it and as nodes and routing clients ask for it: `{_id: "layout", version,

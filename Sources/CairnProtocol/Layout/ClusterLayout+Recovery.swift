@@ -1,3 +1,5 @@
+import CairnBase
+
 extension ClusterLayout {
     /// How often the cluster was recovered.
     package var recoveries: Int64 { Int64(version >> 32) }

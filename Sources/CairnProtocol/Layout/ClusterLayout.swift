@@ -1,3 +1,5 @@
+import CairnBase
+
 /// A node of the cluster and where it listens; the addresses are `host:port`.
 public struct NodeDescription: Hashable, Sendable {
     /// Whether the node is to hold replicas.

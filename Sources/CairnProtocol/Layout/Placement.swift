@@ -1,3 +1,5 @@
+import CairnBase
+
 extension ClusterLayout {
     /// Puts every group's replicas on active nodes, and evens replicas and leaders out, with as few moves as that
     /// takes.

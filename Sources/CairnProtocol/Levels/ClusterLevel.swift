@@ -1,3 +1,5 @@
+import CairnBase
+
 /// One node's part in raising the cluster's level: it hears offers, and says when the level may rise.
 ///
 /// The level rises to what all nodes know, or to what a peer has risen to already. It never sinks, so nodes need no

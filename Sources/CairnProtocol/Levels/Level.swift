@@ -1,3 +1,5 @@
+import CairnBase
+
 /// A set of frames, log entries and keys that nodes know. Each level has all of the one before it.
 ///
 /// A release that brings a new kind of frame, entry or key adds a level. A frame may be sent to a peer that knows its

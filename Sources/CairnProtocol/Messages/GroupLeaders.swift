@@ -1,3 +1,5 @@
+import CairnBase
+
 /// A way to the leaders of all groups, for a replica that has to ask them. The router of its loop is one.
 public protocol GroupLeaders: AnyObject {
     /// How many groups the cluster has.

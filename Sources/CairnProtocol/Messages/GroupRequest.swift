@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnBase
 
 /// The logical session and the attempt that a retryable write belongs to.
 public struct SessionStamp: Hashable, Sendable {

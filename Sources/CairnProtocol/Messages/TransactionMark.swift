@@ -1,3 +1,5 @@
+import CairnBase
+
 /// Which transaction a request or an answer belongs to. An object, so that all others carry one empty word for it.
 ///
 /// ```

@@ -1,3 +1,5 @@
+import CairnBase
+
 /// A place in the one order of all changes of a cluster. It names no node and no term, so it outlives both.
 ///
 /// ```

@@ -1,3 +1,5 @@
+import CairnBase
+
 /// How far the wall clocks of a node's peers are from its own, and what time the majority has.
 ///
 /// A reading is tied to the node's monotonic clock, so a step of its own wall clock shows at once.

@@ -1,3 +1,5 @@
+import CairnBase
+
 /// The ways in which a read of several groups comes by one moment. Each sees all that was acknowledged before it.
 package enum ReadVersions {
     /// Without asking first: each group answers from its newest state and says until which version that will have been

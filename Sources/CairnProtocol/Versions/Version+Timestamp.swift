@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnBase
 
 // Clients know versions as timestamps, one for each and in the same order: the seconds of the version, and as the
 // increment its milliseconds within that second times 65,536, plus its counter, plus 1.

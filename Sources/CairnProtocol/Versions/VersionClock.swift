@@ -1,3 +1,5 @@
+import CairnBase
+
 /// A hybrid logical clock: the source of a group's versions.
 ///
 /// A version is 48 bits of wall-clock milliseconds and 16 bits of counter (Kulkarni and others, "Logical Physical

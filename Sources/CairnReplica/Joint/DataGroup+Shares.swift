@@ -1,3 +1,4 @@
+import CairnBase
 import CairnDatabase
 import CairnDefects
 import CairnStorage

@@ -1,4 +1,6 @@
-public import CairnDatabase
+import CairnBase
+import CairnDatabase
+import CairnProtocol
 import CairnQuery
 import CairnReplication
 import CairnScheduling

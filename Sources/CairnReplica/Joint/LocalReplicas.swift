@@ -1,3 +1,4 @@
+import CairnBase
 public import CairnDatabase
 import CairnReplication
 import CairnStorage

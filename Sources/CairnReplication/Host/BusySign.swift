@@ -1,4 +1,5 @@
-public import CairnRaft
+import CairnBase
+import CairnRaft
 
 /// What a node says in the place of a host whose loop is held: that it lives, and that its peers are to wait.
 ///

@@ -1,3 +1,4 @@
+import CairnBase
 import CairnRaft
 
 /// A replica whose tablet is damaged, and how it gets another one.

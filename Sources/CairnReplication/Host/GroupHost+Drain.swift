@@ -1,3 +1,4 @@
+import CairnBase
 import CairnRaft
 
 /// Carrying out what one group's core decided.

@@ -1,5 +1,6 @@
+import CairnBase
 import CairnDefects
-public import CairnRaft
+import CairnRaft
 
 /// What happens now and then: purging the log, evening out leaders, leaving.
 extension GroupHost {

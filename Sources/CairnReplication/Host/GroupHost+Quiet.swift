@@ -1,3 +1,4 @@
+import CairnBase
 import CairnRaft
 
 /// Groups that nobody uses cost nothing: only *active* replicas are ticked and looked after, and hosts watch over each other

@@ -1,3 +1,4 @@
+import CairnBase
 public import CairnRaft
 
 /// What operators, routers and metrics ask.

@@ -1,3 +1,4 @@
+import CairnBase
 public import CairnFiles
 public import CairnRaft
 public import CairnStorage

@@ -1,3 +1,4 @@
+import CairnBase
 public import CairnRaft
 
 /// What a replica is in its group, as its state machine and its users see it.

@@ -1,3 +1,4 @@
+import CairnBase
 public import CairnRaft
 
 /// How one replica of a group stands, for operators, metrics and tests.

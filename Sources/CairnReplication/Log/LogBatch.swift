@@ -1,3 +1,4 @@
+import CairnBase
 import CairnRaft
 
 /// What one event loop wants to be made durable at once, for any number of its groups.

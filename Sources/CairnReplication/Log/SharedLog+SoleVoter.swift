@@ -1,3 +1,4 @@
+import CairnBase
 public import CairnRaft
 
 /// Going on with one replica of a group, because most of the others are lost for good.

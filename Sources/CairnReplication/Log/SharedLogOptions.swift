@@ -1,3 +1,4 @@
+import CairnBase
 import CairnDefects
 
 /// How the shared log uses the disk and memory.

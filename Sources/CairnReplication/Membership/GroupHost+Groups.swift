@@ -1,6 +1,7 @@
+import CairnBase
 import CairnDefects
 import CairnFiles
-public import CairnRaft
+import CairnRaft
 
 /// Taking groups up: what the log and the tablet of each say is brought together here.
 extension GroupHost {

@@ -1,5 +1,6 @@
+import CairnBase
 import CairnFiles
-public import CairnRaft
+import CairnRaft
 
 /// Bringing a group's members to where its replicas belong.
 ///

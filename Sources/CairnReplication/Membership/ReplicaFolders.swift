@@ -1,3 +1,4 @@
+import CairnBase
 public import CairnFiles
 import CairnRaft
 

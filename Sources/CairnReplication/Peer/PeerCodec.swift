@@ -1,5 +1,6 @@
+import CairnBase
 import CairnFiles
-public import CairnRaft
+import CairnRaft
 
 /// The frames in which nodes talk to each other.
 ///

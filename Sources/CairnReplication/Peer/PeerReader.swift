@@ -1,3 +1,5 @@
+import CairnBase
+
 /// Reads the fields of a frame from a peer.
 typealias PeerReader = BasicByteReader<ArraySlice<UInt8>, PeerCodecError>
 

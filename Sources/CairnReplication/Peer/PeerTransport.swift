@@ -1,4 +1,5 @@
-public import CairnRaft
+import CairnBase
+import CairnRaft
 
 /// Carries frames to other nodes; the shell that owns the sockets implements it.
 ///

@@ -1,3 +1,4 @@
+import CairnBase
 import CairnRaft
 
 /// How Raft's messages stand in a frame: kind (u8), term (u64), and the fields of the kind in the order of the core.

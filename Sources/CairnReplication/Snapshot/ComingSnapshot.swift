@@ -1,3 +1,4 @@
+import CairnBase
 import CairnRaft
 
 /// A snapshot that waits until the tablet has been flushed in the background.

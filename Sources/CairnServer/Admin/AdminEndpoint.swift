@@ -1,3 +1,4 @@
+import CairnBase
 import HummingbirdCore
 import CairnRaft
 import CairnReplication

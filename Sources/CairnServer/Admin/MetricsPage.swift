@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnBase
 import CairnReplication
 import CairnScheduling
 import CairnStorage

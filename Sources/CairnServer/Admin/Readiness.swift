@@ -1,6 +1,7 @@
+import CairnBase
 import CairnRaft
 import CairnReplication
-import CairnSharding
+import CairnRouter
 
 extension Node {
     /// Why another node should not be stopped yet; nil when this one can stand in for it.

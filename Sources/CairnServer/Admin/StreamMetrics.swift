@@ -1,3 +1,4 @@
+import CairnBase
 import CairnProtocol
 
 /// What `/metrics` says of change streams and of the logs that they read.

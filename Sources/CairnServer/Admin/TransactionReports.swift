@@ -1,7 +1,7 @@
 import CairnBSON
 import CairnProtocol
 import CairnReplica
-import CairnSharding
+import CairnRouter
 
 // What the status and the metrics say of transactions.
 extension NodeLoop {

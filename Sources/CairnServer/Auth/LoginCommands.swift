@@ -1,7 +1,7 @@
 import CairnBSON
 import CairnQuery
 import CairnSecurity
-import CairnSharding
+import CairnRouter
 
 /// Logging in and out, as the drivers' specification of authentication has it.
 enum LoginCommands {

@@ -1,6 +1,6 @@
 import CairnQuery
 import CairnSecurity
-import CairnSharding
+import CairnRouter
 import Logging
 import NIOCore
 

@@ -2,7 +2,7 @@ import CairnBSON
 import CairnQuery
 import CairnScheduling
 import CairnSecurity
-import CairnSharding
+import CairnRouter
 
 /// The commands that make, change, list and drop users and roles.
 enum UserCommands {

@@ -2,7 +2,7 @@ import CairnSecurity
 import CairnBSON
 import CairnQuery
 import CairnReplication
-import CairnSharding
+import CairnRouter
 
 /// What Cairn's own tools ask a node about the cluster.
 enum ClusterCommands {

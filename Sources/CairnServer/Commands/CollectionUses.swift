@@ -1,5 +1,5 @@
 import CairnBSON
-import CairnSharding
+import CairnRouter
 
 /// How often commands on each collection came over a loop, and how long they took.
 struct CollectionUses: Sendable {

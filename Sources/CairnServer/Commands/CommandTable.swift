@@ -1,6 +1,6 @@
 import CairnBSON
 import CairnQuery
-import CairnSharding
+import CairnRouter
 import CairnWire
 
 /// One command of a client, as it came.

@@ -1,8 +1,9 @@
+import CairnProtocol
 import CairnSecurity
 import CairnBSON
 import CairnDatabase
 import CairnQuery
-import CairnSharding
+import CairnRouter
 import CairnStorage
 import CairnWire
 import SystemPackage

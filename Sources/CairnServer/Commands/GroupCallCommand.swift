@@ -1,4 +1,6 @@
+import CairnBase
 import CairnClient
+import CairnProtocol
 import CairnScheduling
 import CairnSecurity
 import CairnBSON
@@ -6,7 +8,7 @@ import CairnClient
 import CairnDatabase
 import CairnQuery
 import CairnReplication
-import CairnSharding
+import CairnRouter
 import CairnWire
 
 /// The command by which a routing client (``CairnClient``, `cairn route`) reaches a group on the node that leads it:

@@ -2,7 +2,7 @@ import CairnScheduling
 import CairnSecurity
 import CairnBSON
 import CairnQuery
-import CairnSharding
+import CairnRouter
 
 /// What monitors and shells ask about logs and the use of collections.
 enum InventoryCommands {

@@ -3,7 +3,7 @@ import CairnBSON
 import CairnFiles
 import CairnQuery
 import CairnReplication
-import CairnSharding
+import CairnRouter
 import CairnStorage
 
 /// What `cairn key` asks a node about its data keys. No reply has a key in it, only ids.

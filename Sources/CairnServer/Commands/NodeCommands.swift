@@ -1,9 +1,11 @@
+import CairnBase
+import CairnProtocol
 import CairnSecurity
 import CairnBSON
 import CairnQuery
 import CairnRaft
 import CairnReplication
-import CairnSharding
+import CairnRouter
 
 /// How nodes join and leave: what `cairn node` asks any node of the cluster to do.
 enum NodeCommands {

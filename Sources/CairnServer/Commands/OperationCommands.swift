@@ -2,7 +2,7 @@ import CairnScheduling
 import CairnSecurity
 import CairnBSON
 import CairnQuery
-import CairnSharding
+import CairnRouter
 import Foundation
 import NIOCore
 

@@ -1,5 +1,5 @@
 import CairnBSON
-import CairnSharding
+import CairnRouter
 
 /// What went between one loop and its clients.
 struct Traffic: Sendable {

@@ -1,3 +1,4 @@
+import CairnBase
 import CairnDefects
 import CairnRaft
 import Configuration

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnBase
 import CairnClient
 import CairnDefects
 import CairnProtocol

@@ -1,6 +1,8 @@
+import CairnBase
 import CairnFiles
-public import CairnRaft
-public import CairnSharding
+import CairnProtocol
+import CairnRaft
+import CairnRouter
 
 /// A data folder made for a node that joins a running cluster: all that it has to know is in it, so that `cairn serve
 /// --data DIR` needs no configuration.

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnBase
 import CairnFiles
 import CairnProtocol
 import CairnRaft

@@ -1,9 +1,11 @@
+import CairnBase
 import CairnFiles
+import CairnProtocol
 import CairnRaft
 import CairnReplica
 import CairnReplication
 import CairnScheduling
-import CairnSharding
+import CairnRouter
 import CairnStorage
 
 /// One survivor's part in a ``RecoveryPlan``, when nodes are lost for good and some groups have no majority any more.

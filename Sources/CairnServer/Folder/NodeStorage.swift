@@ -1,11 +1,13 @@
 import CairnBSON
+import CairnBase
 import CairnDatabase
 import CairnFiles
+import CairnProtocol
 import CairnQuery
 import CairnRaft
 import CairnReplica
 import CairnReplication
-import CairnSharding
+import CairnRouter
 import CairnStorage
 import Glibc
 import Logging

@@ -1,7 +1,7 @@
 import CairnFiles
 import CairnReplica
 import CairnReplication
-import CairnSharding
+import CairnRouter
 import CairnStorage
 import NIOPosix
 import Synchronization

@@ -1,6 +1,7 @@
 import CairnBSON
 import CairnFiles
-import CairnSharding
+import CairnProtocol
+import CairnRouter
 
 /// The newest layout that a node has heard of, as its file `layout` holds it: what it starts with before it reaches the meta
 /// group.

@@ -1,5 +1,7 @@
+import CairnBase
 import CairnControl
 import CairnDatabase
+import CairnProtocol
 import CairnRaft
 import CairnReplica
 import CairnReplication

@@ -1,7 +1,8 @@
 import CairnBSON
+import CairnProtocol
 import CairnReplica
 import CairnScheduling
-import CairnSharding
+import CairnRouter
 import CairnWire
 
 // A burst is many clients that run one line of a program. So requests get their lanes by command, by collection, and by

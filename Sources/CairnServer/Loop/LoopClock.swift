@@ -1,5 +1,6 @@
+import CairnProtocol
 import CairnScheduling
-import CairnSharding
+import CairnRouter
 import Glibc
 import NIOCore
 import Synchronization

@@ -1,8 +1,9 @@
+import CairnBase
 import CairnControl
 import CairnDatabase
 import CairnReplica
 import CairnReplication
-import CairnSharding
+import CairnRouter
 import CairnStorage
 import NIOCore
 

@@ -1,7 +1,7 @@
 import CairnFiles
 import CairnReplica
 import CairnScheduling
-import CairnSharding
+import CairnRouter
 import Logging
 import NIOCore
 

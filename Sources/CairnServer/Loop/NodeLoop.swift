@@ -1,14 +1,16 @@
 import CairnBSON
+import CairnBase
 import CairnClient
 import CairnControl
 import CairnDatabase
 import CairnFiles
+import CairnProtocol
 import CairnQuery
 import CairnRaft
 import CairnReplica
 import CairnReplication
 import CairnScheduling
-import CairnSharding
+import CairnRouter
 import CairnStorage
 import DequeModule
 import Glibc

@@ -1,7 +1,7 @@
 import CairnBSON
 import CairnFiles
 import CairnQuery
-import CairnSharding
+import CairnRouter
 
 /// What a loop's router may ask about the node. It lives and ends with the loop.
 final class LoopReports: NodeReports {

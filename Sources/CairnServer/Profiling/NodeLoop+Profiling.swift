@@ -1,5 +1,5 @@
 import CairnBSON
-import CairnSharding
+import CairnRouter
 import Logging
 import NIOCore
 

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnBase
 import CairnProtocol
 
 /// The time that replies have at their end: `operationTime`, which a driver names in the next reads of a causally

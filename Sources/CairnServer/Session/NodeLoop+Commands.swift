@@ -1,7 +1,7 @@
 import CairnSecurity
 import CairnBSON
 import CairnQuery
-import CairnSharding
+import CairnRouter
 import CairnWire
 import NIOCore
 

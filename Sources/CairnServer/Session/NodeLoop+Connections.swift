@@ -2,7 +2,7 @@ import CairnBSON
 import CairnClient
 import CairnQuery
 import CairnScheduling
-import CairnSharding
+import CairnRouter
 import CairnWire
 import Logging
 import NIOCore

@@ -1,9 +1,11 @@
+import CairnBase
+import CairnProtocol
 import CairnScheduling
 import CairnSecurity
 import CairnBSON
 import CairnDatabase
 import CairnQuery
-import CairnSharding
+import CairnRouter
 
 // A client's cursors and sessions are known to all connections of the node, on whichever loop they are.
 extension NodeLoop {

@@ -1,7 +1,9 @@
+import CairnBase
 import CairnDatabase
+import CairnProtocol
 import CairnRaft
 import CairnReplication
-import CairnSharding
+import CairnRouter
 import NIOCore
 
 /// Reaches replicas for the router of one loop: on this loop by a call, on another loop of the node by a hop, on

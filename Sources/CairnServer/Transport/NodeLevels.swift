@@ -1,3 +1,4 @@
+import CairnBase
 import CairnProtocol
 import NIOCore
 import Synchronization

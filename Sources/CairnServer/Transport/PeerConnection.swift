@@ -1,3 +1,4 @@
+import CairnBase
 import CairnClient
 import CairnRaft
 import CairnScheduling

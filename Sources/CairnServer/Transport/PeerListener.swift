@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnBase
 import CairnDatabase
 import CairnProtocol
 import CairnQuery

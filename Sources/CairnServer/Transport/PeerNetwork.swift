@@ -1,10 +1,12 @@
 import CairnBSON
+import CairnBase
 import CairnDatabase
+import CairnProtocol
 import CairnQuery
 import CairnRaft
 import CairnReplication
 import CairnScheduling
-import CairnSharding
+import CairnRouter
 import Logging
 import NIOCore
 import Synchronization

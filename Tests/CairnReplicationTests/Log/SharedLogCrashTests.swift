@@ -1,3 +1,4 @@
+import CairnBase
 import CairnRaft
 @testable import CairnReplication
 import CairnSimulator

@@ -1,7 +1,8 @@
+import CairnBase
 import CairnRaft
 import CairnReplica
 import CairnReplication
-import CairnSharding
+import CairnRouter
 import CairnStorage
 
 /// A group's state machine with a witness beside it.

@@ -1,8 +1,10 @@
 import CairnBSON
+import CairnBase
+import CairnProtocol
 import CairnRaft
 import CairnReplica
 import CairnReplication
-import CairnSharding
+import CairnRouter
 
 /// Life after the faults.
 extension Simulation {

@@ -1,8 +1,9 @@
 import CairnBSON
+import CairnBase
 import CairnRaft
 import CairnReplica
 import CairnReplication
-import CairnSharding
+import CairnRouter
 import CairnStorage
 import CairnTestSupport
 

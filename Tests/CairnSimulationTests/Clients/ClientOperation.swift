@@ -1,5 +1,5 @@
 import CairnBSON
-import CairnSharding
+import CairnRouter
 import CairnTestSupport
 
 /// One operation of a client: the command that it is, and what the answer says.

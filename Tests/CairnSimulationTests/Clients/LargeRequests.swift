@@ -1,7 +1,9 @@
 import CairnBSON
+import CairnBase
 import CairnDatabase
+import CairnProtocol
 import CairnRaft
-import CairnSharding
+import CairnRouter
 import CairnTestSupport
 
 /// A client beside the others whose requests are as large as they may be, for a cluster in which everything is small:

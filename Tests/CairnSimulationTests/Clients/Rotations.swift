@@ -1,6 +1,8 @@
 import CairnBSON
+import CairnBase
+import CairnProtocol
 import CairnRaft
-import CairnSharding
+import CairnRouter
 import CairnTestSupport
 
 /// Long writes to two names whose collections are renamed away and changed meanwhile, as logs are. Those of one name

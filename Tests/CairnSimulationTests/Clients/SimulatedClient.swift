@@ -1,7 +1,9 @@
 import CairnBSON
+import CairnBase
 import CairnDatabase
+import CairnProtocol
 import CairnRaft
-import CairnSharding
+import CairnRouter
 import CairnTestSupport
 
 /// A client that does one thing after the other: it has a session, repeats what got no answer as drivers do, and notes what it

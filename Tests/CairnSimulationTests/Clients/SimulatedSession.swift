@@ -1,6 +1,8 @@
 import CairnBSON
+import CairnBase
+import CairnProtocol
 import CairnRaft
-import CairnSharding
+import CairnRouter
 import CairnTestSupport
 
 /// Runs one transaction after the other as a driver does: at one node, and a commit again at any until that knows.

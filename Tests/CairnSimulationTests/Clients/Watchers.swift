@@ -1,6 +1,7 @@
 import CairnBSON
+import CairnBase
 import CairnRaft
-import CairnSharding
+import CairnRouter
 import CairnTestSupport
 
 /// Clients of change streams. One rebuilds all collections from their events; the others must see what it has seen.

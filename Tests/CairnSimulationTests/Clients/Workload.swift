@@ -1,7 +1,8 @@
 import CairnBSON
+import CairnBase
 import CairnQuery
 import CairnRaft
-import CairnSharding
+import CairnRouter
 import CairnTestSupport
 
 /// The clients of a simulated cluster, and what they saw.

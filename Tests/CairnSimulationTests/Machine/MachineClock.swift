@@ -1,5 +1,5 @@
 import CairnScheduling
-import CairnSharding
+import CairnRouter
 
 /// The clocks of one machine: a monotonic one that may run fast or slow, and a wall clock that may jump.
 struct MachineClock {

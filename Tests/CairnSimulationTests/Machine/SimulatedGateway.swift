@@ -1,8 +1,10 @@
+import CairnBase
 import CairnDatabase
+import CairnProtocol
 import CairnQuery
 import CairnRaft
 import CairnReplication
-import CairnSharding
+import CairnRouter
 
 /// Carries a router's requests: to the own node by a call, to others as bytes over the simulated network.
 final class SimulatedGateway: GroupGateway {

@@ -3,13 +3,13 @@ import CairnControl
 import CairnDatabase
 import CairnDefects
 import CairnFiles
-import CairnIdentifiers
+import CairnBase
 import CairnProtocol
 import CairnQuery
 import CairnRaft
 import CairnReplica
 import CairnReplication
-import CairnSharding
+import CairnRouter
 import CairnSimulator
 import CairnStorage
 import Logging

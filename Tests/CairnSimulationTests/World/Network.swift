@@ -1,3 +1,4 @@
+import CairnBase
 import CairnRaft
 import CairnReplication
 

@@ -1,7 +1,9 @@
+import CairnBase
 import CairnFiles
+import CairnProtocol
 import CairnRaft
 import CairnReplication
-import CairnSharding
+import CairnRouter
 import CairnSimulator
 
 /// What strikes a cluster, drawn one after the other while the faults last.

@@ -1,8 +1,10 @@
+import CairnBase
 import CairnDefects
+import CairnProtocol
 import CairnRaft
 import CairnReplica
 import CairnReplication
-import CairnSharding
+import CairnRouter
 import CairnStorage
 import CairnTestSupport
 

@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnFiles
+import CairnProtocol
 import CairnQuery
 
 /// The insertion, replacement or deletion of one document, as a statement has prepared it.

@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnFiles
+import CairnProtocol
 
 /// The long values that a statement is about to write for one document, or a collection's descriptor.
 ///

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnProtocol
 import CairnQuery
 
 /// Something that was computed from a document, or from what that is before and after a change. It holds for as long

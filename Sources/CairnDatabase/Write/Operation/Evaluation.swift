@@ -1,3 +1,5 @@
+import CairnBase
+import CairnProtocol
 import CairnStorage
 
 /// What the evaluator is told about the world; it reads no clock itself.

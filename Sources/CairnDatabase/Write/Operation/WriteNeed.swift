@@ -1,3 +1,5 @@
+import CairnProtocol
+
 /// What a write needs before it can go on.
 ///
 /// Whatever returns one has written nothing of the document that it was at.

@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnDefects
+import CairnProtocol
 import CairnQuery
 import CairnStorage
 

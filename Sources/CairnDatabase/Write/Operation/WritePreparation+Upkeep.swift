@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnProtocol
 import CairnStorage
 
 // What a node asks of itself has no statements. Its blocks are fetched all the same, or the loop would wait for each.

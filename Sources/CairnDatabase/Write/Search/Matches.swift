@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnProtocol
 import CairnQuery
 
 /// The documents that a statement is about, or the next of them: the keys of their records, in order.

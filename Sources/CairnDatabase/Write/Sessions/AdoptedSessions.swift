@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnProtocol
 import CairnStorage
 
 /// The sessions' records that a collection's copy has brought along.

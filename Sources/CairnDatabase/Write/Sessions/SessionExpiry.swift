@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnProtocol
 import CairnStorage
 
 /// One step of the walk through the sessions' records. There may be as many as clients ever had sessions, with any

@@ -1,4 +1,6 @@
 import CairnBSON
+import CairnBase
+import CairnProtocol
 
 /// What one statement of a retryable write did, as far as a retry has to be told.
 struct StatementResult: Hashable {

@@ -1,3 +1,5 @@
+import CairnProtocol
+
 /// Which try of each numbered write may carry it out in this group.
 ///
 /// A write that names no `_id` may find its document in any group. A client that hears nothing sends it again, perhaps

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnBase
 import CairnStorage
 
 /// How far the one shipment of a group has come.

@@ -1,3 +1,5 @@
+import CairnBase
+import CairnProtocol
 import CairnStorage
 
 /// What a leader knows of the totals of its collections, the open batch included.

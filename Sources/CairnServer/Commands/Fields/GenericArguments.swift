@@ -1,6 +1,7 @@
 import CairnBSON
+import CairnBase
 import CairnQuery
-import CairnSharding
+import CairnRouter
 
 /// The arguments that every command takes, whatever it does: sessions, concerns, the Stable API.
 struct GenericArguments: Sendable {

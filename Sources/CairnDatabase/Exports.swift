@@ -1,2 +1,0 @@
-// The database's interface is made of the protocol's requests, replies and descriptors.
-@_exported import CairnProtocol

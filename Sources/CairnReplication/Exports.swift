@@ -1,2 +1,0 @@
-// Groups and nodes are named in every part of this module.
-@_exported import CairnIdentifiers

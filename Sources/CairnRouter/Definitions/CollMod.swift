@@ -1,0 +1,225 @@
+import CairnBSON
+import CairnProtocol
+import CairnQuery
+
+extension Definitions {
+    /// `collMod`: validators, the limits of a capped collection, when documents expire, whether streams get their
+    /// images, and of one index whether it is hidden.
+    func collMod(_ command: ClientCommand) async throws(QueryError) -> Document {
+        let namespace = try command.namespace()
+        try namespace.checkWritable()
+        guard let current = try await catalog.lookUp(namespace, fresh: true, command.context) else {
+            throw .noCollection(namespace)
+        }
+        let reply =
+            if current.isView { try await changeView(namespace, command) } else { try await modify(namespace, command) }
+        try await publish(modified: current, by: command)
+        return reply
+    }
+
+    /// An event is a document, and has its other fields besides. Two long validators do not fit into one.
+    private static let detailBytesMax = (16 << 20) - (16 << 10)
+
+    /// Tells streams of a `collMod`, which has found the collection as `former`.
+    private func publish(modified former: CollectionDescriptor, by command: ClientCommand) async throws(QueryError) {
+        let asked = command.body.filter { !Self.ignoredOptions.contains($0.name.string) && $0.name != "comment" }
+        let origin = Change.Origin(former)
+        let fields = asked.dropFirst().map { ($0.name.string, $0.value) }
+        let bytes = command.body.byteCount + former.options.byteCount
+        let details = await work.copying(bytes) { [uuid = origin.uuid] () -> Document in
+            let details: Document = ["operationDescription": .document(Document(fields))]
+            guard let uuid, bytes <= Self.detailBytesMax else { return details }
+            let before: Document = ["collectionOptions": .document(former.options.prepending("uuid", uuid))]
+            return details.appending("stateBeforeChange", .document(before))
+        }
+        try await store.announce(.modify, of: origin, details: details, for: command.context)
+    }
+
+    private func modify(_ namespace: Namespace, _ command: ClientCommand) async throws(QueryError) -> Document {
+        var changes: [(String, Value)] = []
+        var indexChange: IndexChange?
+        var cappedChanges: CappedChange?
+        var expiry: ExpiryChange?
+        var keepsImages: Bool?
+        for element in command.body {
+            let name = element.name.string
+            if ["validator", "validationLevel", "validationAction"].contains(name) {
+                if name != "validator" { try CollectionOptions.checkValidation(name, element.value) }
+                changes.append((name, element.value))
+            } else if name == "changeStreamPreAndPostImages" {
+                keepsImages = try CollectionOptions.keepsImages(element.value)
+            } else if name == "cappedSize" || name == "cappedMax" {
+                cappedChanges = try CappedChange(command.body)
+            } else if name == "expireAfterSeconds" {
+                expiry = try ExpiryChange(element.value)
+            } else if name == "viewOn" || name == "pipeline" {
+                throw QueryError(.invalidOptions, "option only supported on a view: \(name)")
+            } else if name == "index" {
+                guard case .document(let index) = element.value else {
+                    throw .wrongType("collMod.index", element.value, "object")
+                }
+                indexChange = try IndexChange(index)
+            } else if !Definitions.ignoredOptions.contains(name), name != "collMod", name != "comment" {
+                throw QueryError(
+                    .commandNotSupported, "the option '\(name)' of collMod is not supported by this version of Cairn")
+            }
+        }
+        if let validator = try command.body.nested("validator") {
+            try await work.offloadIfLong(reading: validator.byteCount, command.context) { () throws(QueryError) in
+                _ = try Filter(parsing: validator, context: .outsideCommand(nil))
+            }
+        }
+        var reply = Document()
+        _ = try await catalog.changeCollection(namespace, for: command.context) { (current) throws(QueryError) in
+            var new = current
+            for (name, value) in changes { new.options.set(name, value) }
+            if changes.contains(where: { $0.0 == "validator" }) {
+                // As MongoDB shows it afterwards.
+                for (name, standard) in [("validationLevel", "strict"), ("validationAction", "error")]
+                where new.options[name] == nil { new.options.set(name, .text(standard)) }
+            }
+            if keepsImages == true { new.options.set("changeStreamPreAndPostImages", ["enabled": true]) }
+            if keepsImages == false { new.options.remove("changeStreamPreAndPostImages") }
+            try cappedChanges?.apply(to: &new)
+            try expiry?.apply(to: &new)
+            reply = try indexChange?.apply(to: &new) ?? Document()
+            return new == current ? nil : new
+        }
+        reply.set("ok", .double(1))
+        return reply
+    }
+}
+
+/// After how long the documents of a clustered collection are to be deleted, when their `_id` is a date.
+private struct ExpiryChange {
+    /// Nil for never.
+    private let seconds: Int64?
+
+    init(_ value: Value) throws(QueryError) {
+        seconds = value.stringValue == "off" ? nil : try IndexSpecification.seconds(value, ifWrong: .invalidOptions)
+    }
+
+    func apply(to descriptor: inout CollectionDescriptor) throws(QueryError) {
+        guard descriptor.options["clusteredIndex"] != nil else {
+            throw QueryError(
+                .invalidOptions, "'expireAfterSeconds' option is only supported on collections clustered by _id")
+        }
+        descriptor.options = descriptor.options.removing("expireAfterSeconds")
+        if let seconds { descriptor.options.set("expireAfterSeconds", .int64(seconds)) }
+    }
+}
+
+/// What `collMod` is to change of a capped collection's limits. What is too much then goes with the next insertion.
+private struct CappedChange {
+    private let bytes: Int64?
+    private let documents: Int64??
+
+    init(_ body: Document) throws(QueryError) {
+        bytes = try body.integer("cappedSize").map { (size) throws(QueryError) in
+            try CollectionOptions.check(size: size, "cappedSize")
+        }
+        documents = try body.integer("cappedMax").map { (max) throws(QueryError) in
+            try CollectionOptions.check(max: max, "cappedMax")
+        }
+    }
+
+    func apply(to descriptor: inout CollectionDescriptor) throws(QueryError) {
+        guard descriptor.cappedLimits != nil else {
+            throw QueryError(.invalidOptions, "Capped collection options can only be set on a capped collection")
+        }
+        if let bytes { descriptor.options.set("size", Reply.number(bytes)) }
+        switch documents {
+        case .some(let max?): descriptor.options.set("max", Reply.number(max))
+        case .some(nil): descriptor.options = descriptor.options.removing("max")
+        case nil: break
+        }
+    }
+}
+
+/// What `collMod` is to change of one index.
+private struct IndexChange {
+    private let name: String?
+    private let keyPattern: Document?
+    private var isHidden: Bool?
+    private var expireAfterSeconds: Int64?
+
+    init(_ document: Document) throws(QueryError) {
+        name = try document.string("name")
+        keyPattern = try document.nested("keyPattern")
+        guard name == nil || keyPattern == nil else {
+            throw QueryError(.invalidOptions, "Cannot specify both key pattern and name.")
+        }
+        guard name != nil || keyPattern != nil else {
+            throw QueryError(.invalidOptions, "Must specify either index name or key pattern.")
+        }
+        for element in document {
+            switch element.name.string {
+            case "name", "keyPattern": continue
+            case "hidden":
+                guard element.value.isNumber || element.value.asBool != nil else {
+                    throw QueryError(.invalidOptions, "hidden field must be a boolean")
+                }
+                isHidden = element.value.isTruthy
+            case "expireAfterSeconds":
+                expireAfterSeconds = try IndexSpecification.seconds(element.value, ifWrong: .invalidOptions)
+            case "unique", "prepareUnique":
+                throw QueryError(
+                    .commandNotSupported,
+                    "collMod cannot make an index unique in this version of Cairn: create a unique index instead")
+            case let option:
+                throw QueryError(.unknownField, "BSON field 'collMod.index.\(option)' is an unknown field.")
+            }
+        }
+        guard isHidden != nil || expireAfterSeconds != nil else {
+            throw QueryError(.invalidOptions, "no expireAfterSeconds, hidden, unique, or prepareUnique field")
+        }
+    }
+
+    /// Changes the index in a collection's descriptor.
+    ///
+    /// - Returns: the fields of the reply that tell what was and what is.
+    func apply(to descriptor: inout CollectionDescriptor) throws(QueryError) -> Document {
+        if name == descriptor.idIndexName || keyPattern.map({ Value.document($0) == ["_id": 1] }) == true {
+            if isHidden != nil { throw QueryError(.badValue, "can't hide _id index") }
+            throw QueryError(.invalidOptions, "the _id field does not support TTL indexes")
+        }
+        let found = descriptor.indexes.indices.filter { position in
+            let index = descriptor.indexes[position]
+            if index.isInternal { return false }
+            if let name { return index.name == name }
+            return keyPattern.map { Value.document($0) == .document(index.key) } ?? false
+        }
+        guard let position = found.first else {
+            throw QueryError(
+                .indexNotFound,
+                "cannot find index \(name ?? "\(brief: keyPattern ?? Document())") for ns \(descriptor.namespace)")
+        }
+        guard found.count == 1 else {
+            throw QueryError(
+                .ambiguousIndexKeyPattern,
+                "index keyPattern \(brief: keyPattern ?? Document()) matches \(found.count) indexes, must use index "
+                    + "name"
+            )
+        }
+        var reply = Document()
+        let index = descriptor.indexes[position]
+        if let expireAfterSeconds {
+            try IndexSpecification.checkExpiring(index.key, ifWrong: .invalidOptions)
+            if index.expireAfterSeconds != expireAfterSeconds {
+                if let former = index.expireAfterSeconds { reply.set("expireAfterSeconds_old", .int64(former)) }
+                reply.set("expireAfterSeconds_new", .int64(expireAfterSeconds))
+                descriptor.indexes[position].options.set("expireAfterSeconds", .int64(expireAfterSeconds))
+            }
+        }
+        if let isHidden, index.isHidden != isHidden {
+            reply.set("hidden_old", .bool(index.isHidden))
+            reply.set("hidden_new", .bool(isHidden))
+            if isHidden {
+                descriptor.indexes[position].options.set("hidden", true)
+            } else {
+                descriptor.indexes[position].options = descriptor.indexes[position].options.removing("hidden")
+            }
+        }
+        return reply
+    }
+}

@@ -1,0 +1,93 @@
+import CairnBSON
+import CairnProtocol
+import CairnQuery
+
+/// A pipeline and its options: a client's `aggregate`, or what the router has made of another command.
+struct AggregateArguments {
+    var stages: [Document]
+    /// Values, no expressions: the groups take them as they are.
+    var variables: Document?
+    var hint: Value?
+    var batchSize: Int?
+    var collation: Document?
+    /// As MongoDB's `allowDiskUseByDefault` has it.
+    var allowsDiskUse = true
+    /// Whether a client is given the results, and no stage of another pipeline.
+    var isAnswer = true
+    /// Whether it is a client's command with only the fields that the fast path obeys.
+    var isPlain = false
+
+    /// Of the parts that may be long.
+    var byteCount: Int { stages.byteCount + (variables?.byteCount ?? 0) }
+
+    /// What a group is asked.
+    func groupBody(_ stages: [Document], isWhole: Bool, joining joined: [CollectionDescriptor]) -> Document {
+        // Documents on their way into a merge are not what the client counts.
+        let size = isWhole ? batchSize ?? 101 : 1000
+        var body = ReadBody(
+            AggregateBody(
+                stages: stages, batchSize: Int64(min(size, 10_000)), hint: hint, variables: variables,
+                collation: collation,
+                allowsDiskUse: allowsDiskUse, isAnswer: isWhole && isAnswer
+            ).document)
+        body.join(joined)
+        return body.document
+    }
+}
+
+extension AggregateArguments {
+    /// Reads a client's `aggregate`, for the fast path and the general one. `let` is left to ``CommandVariables``.
+    ///
+    /// Of two fields with one name the first counts, which is the one that ``PipelineAccess`` has checked.
+    init(_ command: ClientCommand) throws(QueryError) {
+        let body = command.body
+        var pipeline: Value?, cursor: Value?
+        var isPlain = true
+        for element in body.dropFirst() {
+            switch element.name {
+            case "pipeline": pipeline = pipeline ?? element.value
+            case "cursor": cursor = cursor ?? element.value
+            case let name: isPlain = isPlain && command.isRoutine(name)
+            }
+        }
+        guard let stages = try pipeline.list("pipeline")?.documents(of: "pipeline") else {
+            throw .missing("aggregate.pipeline")
+        }
+        guard let cursor = try cursor.nested("cursor") else {
+            throw QueryError(
+                .failedToParse, "The 'cursor' option is required, except for aggregate with the explain argument")
+        }
+        self.init(stages: stages, batchSize: try cursor.count("batchSize").map { Int($0) }, isPlain: isPlain)
+        if isPlain { return }
+        (hint, collation, allowsDiskUse) = (body["hint"], try body.givenCollation(), body.flag("allowDiskUse") ?? true)
+    }
+
+    /// The stages that a query of a view has become, with the query's options.
+    init(_ stages: [Document], for query: FindBody) {
+        self.init(
+            stages: stages, variables: query.variables, hint: query.hint, batchSize: query.batchSize,
+            collation: query.collation, allowsDiskUse: query.allowsDiskUse ?? true)
+        if let natural = query.sort?["$natural"] { hint = .document(["$natural": natural]) }
+    }
+
+    /// Stages that need nothing but the documents that come to them.
+    private static let selfContained: Set<String> = [
+        "$match", "$project", "$addFields", "$set", "$unset", "$group", "$sort", "$limit", "$skip", "$unwind", "$count",
+        "$sortByCount", "$replaceRoot", "$replaceWith", "$bucket", "$bucketAuto", "$redact", "$sample",
+    ]
+
+    /// The collections in which it looks up equal fields, by a glance at its stages; nil when one may need a router.
+    var plainJoins: Set<String>? {
+        var joined: Set<String> = []
+        for stage in stages {
+            guard stage.count == 1, let element = stage.first else { return nil }
+            if Self.selfContained.contains(element.name.string) { continue }
+            guard element.isNamed("$lookup"), let lookup = element.value.asDocument, lookup.count == 4,
+                let from = lookup["from"]?.stringValue,
+                lookup.contains("localField"), lookup.contains("foreignField"), lookup.contains("as")
+            else { return nil }
+            joined.insert(from)
+        }
+        return joined
+    }
+}

@@ -1,0 +1,134 @@
+import CairnBSON
+import CairnProtocol
+import CairnQuery
+
+/// A write to one document that its filter does not name by `_id`, in a collection of several chunks.
+///
+/// Every chunk is asked for a candidate, and the first is changed where it lives, by its `_id` and the filter together.
+/// When another client got there first, the search begins again.
+///
+/// A group carries a numbered statement out once, but a second try could find another document in another group. So a
+/// try that may be a second one claims the statement in all chunks first (``Claim``).
+struct SingleChange {
+    /// What one chunk is to do. `update`, `delete` and `findAndModify` each say it in their own words.
+    enum Step {
+        /// An earlier try was carried out there. The chunk would answer as it did then, and do nothing again.
+        case recall(ExecutedStatement)
+        /// Change the document that matches; with `record`, only the one that has exactly this `_id`.
+        case change(filter: Document, record: Value?)
+        /// Nothing matched: make the document whose `_id` the filter names.
+        case upsert(filter: Document)
+    }
+
+    let filter: Document
+    let sort: Document?
+    let hint: Value?
+    /// As the statement gives it.
+    let collation: Document?
+    let variables: Document?
+    /// What an upsert's document is made of; nil when it is no upsert.
+    let upsert: Value?
+    let stamp: SessionStamp
+    let statementID: Int32
+    var part: Int32 = 0
+
+    /// How often a search begins again because another client changed what it found.
+    static let racesMax = 100
+}
+
+/// Finds the group for a write whose filter does not name one.
+struct DocumentSearch: CatalogClient {
+    let catalog: Catalog
+    let ids: ObjectIDs
+
+    /// The `_id` that the document of an upsert will have: what filter or update say, or a new one.
+    func upsertID(
+        filter: Document, update: Value?, variables: Document?, _ context: CommandContext
+    ) async throws(QueryError) -> Value {
+        let named = try await work.offloadIfLong(reading: filter.byteCount, context) { () throws(QueryError) in
+            let environment = QueryContext(variables: variables?.map { ($0.name.string, $0.value) } ?? [])
+            return try Filter(parsing: filter, context: environment).idEquality
+        }
+        if let named { return named }
+        if case .document(let update)? = update {
+            if let id = update["_id"] { return id }
+            for name in ["$set", "$setOnInsert"] {
+                if case .document(let fields)? = update[name], let id = fields["_id"] { return id }
+            }
+        }
+        return .objectID(ids.next())
+    }
+
+    /// Finds one document and has it changed, with the owners that `descriptor` names.
+    ///
+    /// - Parameters:
+    ///   - isRepeated: whether an earlier round ended with a stale map. A group may have carried the write out before
+    ///     it refused the repetition of a request whose answer was lost.
+    ///   - carryOut: has a chunk do a step under the try's number, and says whether that was the end of the write.
+    func change(
+        _ change: SingleChange, in descriptor: CollectionDescriptor, isRepeated: Bool, _ context: CommandContext,
+        carryOut: (SingleChange.Step, ChunkReference, _ attempt: UInt64?) async throws(QueryError) -> Bool
+    ) async throws(QueryError) {
+        var claim: Claim?
+        // A second try in a transaction finds the same document, or the first try's group has aborted it.
+        if context.transaction == nil, context.session != nil || isRepeated || descriptor.hasFormerWrites(by: clock) {
+            let (new, executed) = try await caller.claim(
+                change.stamp, statementID: change.statementID, part: change.part, of: descriptor, context)
+            if let executed, try await carryOut(.recall(executed.result), executed.chunk, new.attempt) { return }
+            claim = new
+        }
+        let collation = try descriptor.collation(asGiven: change.collation)
+        var races = 0
+        while let (chunk, id) = try await firstMatch(
+            change, collation, in: descriptor, confirming: claim?.confirmations ?? [], context)
+        {
+            // Under a collation a filter for the `_id` could mean others that are equal to it.
+            let step: SingleChange.Step =
+                collation == nil
+                ? .change(filter: change.filter.and(id: id), record: nil) : .change(filter: change.filter, record: id)
+            if try await carryOut(step, chunk, claim?.attempt) { return }
+            races += 1
+            guard races < SingleChange.racesMax, clock.nanoseconds < context.deadline else {
+                throw QueryError(.writeConflict, "other writes were faster \(races) times")
+            }
+        }
+        guard let update = change.upsert else { return }
+        let id = try await upsertID(filter: change.filter, update: update, variables: change.variables, context)
+        let chunk = ShardKey.owner(of: id, in: descriptor)
+        _ = try await carryOut(.upsert(filter: change.filter.and(id: id)), chunk, claim?.attempt)
+    }
+
+    /// The first document that matches: in the order of the sort, else in that of `_id`, as far as each chunk goes by
+    /// it.
+    private func firstMatch(
+        _ change: SingleChange, _ collation: Collation?, in descriptor: CollectionDescriptor,
+        confirming confirmations: [GroupCall], _ context: CommandContext
+    ) async throws(QueryError) -> (chunk: ChunkReference, id: Value)? {
+        let targets = try await work.targets(for: change.filter, in: descriptor, collation, context)
+        let order: SortSpecification =
+            if let sort = change.sort, !sort.isEmpty { try .init(parsing: sort, collation: collation) } else {
+                try .byID
+            }
+        var body = FindBody(filter: change.filter, projection: change.sort == nil ? ["_id": 1] : nil, first: 1)
+        (body.sort, body.hint) = (change.sort, change.hint)
+        (body.collation, body.variables) = (change.collation, change.variables)
+        let calls = await work.calls(.find, body, to: targets, of: descriptor)
+        let replies = try await caller.ask(calls + confirmations, context).replies()
+        let firsts = zip(targets.chunks, replies).compactMap { chunk, reply in
+            reply.documents.first.map { (chunk: chunk, document: $0) }
+        }
+        let best = try await work.offloadIfLong(context) { () throws(QueryError) in
+            var best = firsts.first
+            for next in firsts.dropFirst() where try order.compare(next.document, best!.document) < 0 { best = next }
+            return best
+        }
+        return best.flatMap { best in best.document["_id"].map { (best.chunk, $0) } }
+    }
+}
+
+extension SortSpecification {
+    /// The order of documents of which nobody asked an order.
+    static var byID: SortSpecification {
+        get throws(QueryError) { try SortSpecification(parsing: ["_id": 1], collation: nil) }
+    }
+}

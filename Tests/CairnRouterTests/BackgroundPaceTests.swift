@@ -1,0 +1,82 @@
+import Testing
+
+@testable import CairnReplica
+@testable import CairnRouter
+
+/// Steps of work in the background, of whichever group, make way for clients of the same loop.
+@Suite struct BackgroundPaceTests {
+    private let clock = TestClock()
+    private let pace = BackgroundPace()
+
+    /// Takes a millisecond of the loop.
+    private func step() {
+        let began = clock.nanoseconds
+        clock.advance(nanoseconds: 1_000_000)
+        pace.noteStep(from: began, to: clock.nanoseconds)
+    }
+
+    @Test func withoutClientsNothingWaits() {
+        for _ in 0..<5 {
+            #expect(!pace.postpone(clock) {})
+            step()
+        }
+    }
+
+    @Test func withClientsAStepIsFollowedByAPause() {
+        var taken: [UInt64] = []
+        let start = clock.nanoseconds
+        pace.noteClient(at: start)
+        #expect(!pace.postpone(clock) {})
+        step()
+        // Two groups are there at once: the second one waits for the first one's pause too.
+        for _ in 0..<2 {
+            let waits = pace.postpone(clock) {
+                // A request that is carried out now asks again.
+                #expect(!pace.postpone(clock) {})
+                taken.append(clock.nanoseconds - start)
+                step()
+            }
+            #expect(waits)
+        }
+        while clock.advanceToNextTimer() {}
+        #expect(taken == [2_000_000, 4_000_000])
+    }
+
+    @Test func whatFollowsAStepAtOnceWaitsAgain() {
+        pace.noteClient(at: clock.nanoseconds)
+        step()
+        var followed: [Bool] = []
+        let waits = pace.postpone(clock) {
+            followed.append(pace.postpone(clock) {})
+            step()
+            pace.noteClient(at: clock.nanoseconds)
+            followed.append(pace.postpone(clock) {})
+        }
+        #expect(waits)
+        #expect(clock.advanceToNextTimer())
+        #expect(followed == [false, true])
+    }
+
+    @Test func F12_besideClientsStepsHaveHalfOfTheLoop() {
+        var count = 0
+        let end = clock.nanoseconds + 1_000_000_000
+        func go() {
+            while clock.nanoseconds < end {
+                pace.noteClient(at: clock.nanoseconds)
+                if pace.postpone(clock, go) { return }
+                step()
+                count += 1
+            }
+        }
+        go()
+        while clock.advanceToNextTimer() {}
+        #expect(count == 500)
+    }
+
+    @Test func onlySoManyWait() {
+        pace.noteClient(at: clock.nanoseconds)
+        step()
+        let waits = (0...BackgroundPace.waitingMax).map { _ in pace.postpone(clock) {} }
+        #expect(waits == Array(repeating: true, count: BackgroundPace.waitingMax) + [false])
+    }
+}
