@@ -171,7 +171,8 @@ final class TestCluster: GroupGateway {
             if isBegun { commandsBegun += 1 } else { routerTask { replies[index] = await router.run(command) } }
         }
         try await turn(commands.map(\.name)) { isWorkDone && !replies.contains { $0 == nil } }
-        return replies.map { $0! }
+        // Tests compare whole replies, also a write's with its retry's, and the two differ in their times.
+        return replies.map { $0!.removing("operationTime") }
     }
 
     /// Changes the layout through a router.
