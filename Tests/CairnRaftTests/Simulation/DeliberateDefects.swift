@@ -15,10 +15,7 @@ struct DeliberateDefectsInTheCore {
     ]
 
     @Test(arguments: DefectHunt.chosen(from: defects)) func isFound(defect: Defect) {
-        let found = DefectHunt(
-            "core", seedsMax: 10_000,
-            known: ["forgetVoteAtRestart": 2522, "skipJointConfiguration": 425, "leaseFromAnswer": 160]
-        ).hunt(defect.rawValue) { seed in
+        let found = DefectHunt("core", seedsMax: 10_000).hunt(defect.rawValue) { seed in
             Simulation(seed: seed, defects: Defects(defect)).run()
         }
         #expect(found != nil, "no seed finds \(defect)")
