@@ -35,13 +35,19 @@ import Testing
     /// Has another router change the catalog while the groups are at the first shares of the write.
     private func run(_ write: Document, beside change: Document) async throws -> Document {
         let groups = (1...3).map { cluster.group($0) }
-        // Groups get their descriptors beforehand, and the renaming router needs no promise of theirs.
+        // Groups get their descriptors beforehand.
         _ = try await cluster.all("log")
         var hasBegun = false
         cluster.onRequest = { [cluster] request, group in
             guard group != .meta else { return }
             if request.operation == .installDescriptor || request.operation == .dropCollection {
                 cluster.group(Int(group.rawValue)).commitsLeft = .max
+            }
+            // A promise waits for what is in the log, and for an entry of its own.
+            if request.operation == .promiseReadVersion, case let asked = cluster.group(Int(group.rawValue)),
+                asked.commitsLeft == 0
+            {
+                asked.commitsLeft = asked.uncommitted.count + 1
             }
             guard request.operation.isStatement, request.operation.isWrite, !hasBegun else { return }
             hasBegun = true

@@ -17,7 +17,7 @@ final class TestGroup: GroupConsensus {
     let replica: DataGroup
     private(set) var term = Term(rawValue: 0)
     private var last = LogIndex(rawValue: 0)
-    private var uncommitted: [Entry] = []
+    private(set) var uncommitted: [Entry] = []
     let readers = TestReaders()
     private let background = ManualBackgroundExecutor()
     private let openEngine: (String) throws -> Engine
