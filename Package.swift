@@ -27,7 +27,6 @@ let suiteSettings: [SwiftSetting] = testSettings + (isForTests ? [.unsafeFlags([
 
 let package = Package(
     name: "cairn",
-    platforms: [.macOS(.v15)],
     products: [
         .executable(name: "cairn", targets: ["cairn"]),
         .library(name: "CairnBSON", targets: ["CairnBSON"]),

@@ -2,7 +2,8 @@ import Synchronization
 
 /// Admits work by the length of its input: an ``AdmissionQueue`` that any thread may use.
 ///
-/// A parsed query takes many times its bytes, once for each group, so the number of threads alone would allow gigabytes.
+/// A parsed query takes many times its bytes, once for each group, so the number of threads alone would allow
+/// gigabytes.
 final class AdmissionGate: Sendable {
     typealias Start = @Sendable (_ release: @escaping @Sendable () -> Void) -> Void
 

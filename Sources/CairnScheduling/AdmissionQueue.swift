@@ -2,10 +2,10 @@ import DequeModule
 
 /// Admission control by memory: decides which long requests may hold their bytes at a time.
 ///
-/// A request reserves all its bytes at once: requests that were each read in part could use up the budget, and none would
-/// ever end. Requests of about the same length wait in one line, in order of arrival. A line that holds less than its
-/// guaranteed part goes on even when the budget is used up, so a few megabytes do not wait for a queue of the longest
-/// requests, and no line starves.
+/// A request reserves all its bytes at once: requests that were each read in part could use up the budget, and none
+/// would ever end. Requests of about the same length wait in one line, in order of arrival. A line that holds less than
+/// its guaranteed part goes on even when the budget is used up, so a few megabytes do not wait for a queue of the
+/// longest requests, and no line starves.
 ///
 /// - Invariant: ``heldBytes`` is at most `bytesMax`, plus a guaranteed part and one request for each line.
 package struct AdmissionQueue<Claimant: Hashable> {

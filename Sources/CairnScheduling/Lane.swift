@@ -9,7 +9,8 @@ package enum Lane: Hashable {
     case results
     /// Tasks of the node itself, and of long messages.
     case tasks
-    /// Steps of TLS handshakes. Those that have begun have their own lane, so that some finish under a flood of new ones.
+    /// Steps of TLS handshakes. Those that have begun have their own lane, so that some finish under a flood of new
+    /// ones.
     case handshakes(haveBegun: Bool)
     /// Requests of one kind, by a hash of what they have in common. Kinds whose hashes collide merely share a lane.
     case requests(Int)

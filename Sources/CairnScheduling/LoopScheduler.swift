@@ -5,8 +5,8 @@ import NIOPosix
 /// Cooperative scheduling on one event loop.
 ///
 /// An *iteration* is what the loop does between two polls of its sockets and timers. Long work stops when
-/// ``isSliceSpent(at:)`` and goes on after ``yield(_:)``. All of it shares one time slice, so ten large requests take no
-/// more of the loop than one. Short steps run at once until the iteration is overdue; then they join a backlog.
+/// ``isSliceSpent(at:)`` and goes on after ``yield(_:)``. All of it shares one time slice, so ten large requests take
+/// no more of the loop than one. Short steps run at once until the iteration is overdue; then they join a backlog.
 ///
 /// - Note: NIO runs tasks until none is due, and only then polls. A task that merely schedules the next one therefore
 ///   yields to nobody, which is why this type resumes work from a timer that is not due yet.

@@ -17,8 +17,8 @@ package final class WorkerPools: Sendable {
         }
     }
 
-    /// Many more than there are cores: the kernel shares the processors among endless queries, and the next one does not
-    /// wait for their end.
+    /// Many more than there are cores: the kernel shares the processors among endless queries, and the next one does
+    /// not wait for their end.
     private static let unboundedThreadCount = 32
     private static let bulkNiceness: Int32 = 5
     private static let unboundedNiceness: Int32 = 10
@@ -45,7 +45,8 @@ package final class WorkerPools: Sendable {
     /// Runs `work` on a thread of its class, once that class has memory for it. Any thread may call.
     ///
     /// - Parameters:
-    ///   - inputBytes: of what `work` parses. That takes many times as much memory, so only so much is admitted at once.
+    ///   - inputBytes: of what `work` parses. That takes many times as much memory, so only so much is admitted at
+    ///     once.
     ///   - delivery: runs on the same thread with the outcome, when the memory has been released.
     ///   - cancellation: runs instead of both when the pools shut down first.
     package func submit<Outcome>(

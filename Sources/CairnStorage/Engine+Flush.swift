@@ -282,9 +282,6 @@ extension Engine {
         return min(1, max(0, frozen, overgrown, tables, options.memoryBudget?.pressure ?? 0))
     }
 
-    /// Whether a memtable is on its way into a table.
-    package var isFlushing: Bool { view.withLock { !$0.frozen.isEmpty } }
-
     /// How long to hold back the next write; see ``EngineStatistics/suggestedDelay``.
     public var suggestedDelay: Duration {
         let pressure = writePressure

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnReplica
 import CairnScheduling
 import CairnRouter
 import CairnWire
@@ -39,5 +38,13 @@ extension Lane {
         var hasher = Hasher()
         repeat hasher.combine(each parts)
         self = .requests(hasher.finalize())
+    }
+}
+
+extension Document {
+    /// Whether the filter of a read's body begins with a plain `_id`.
+    fileprivate var asksForID: Bool {
+        guard case .document(let filter)? = self["filter"], let first = filter.first else { return false }
+        return first.isNamed("_id") && first.type != .document
     }
 }

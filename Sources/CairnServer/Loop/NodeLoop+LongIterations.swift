@@ -16,8 +16,8 @@ extension NodeLoop {
         }
     }
 
-    /// A loop that did not have a processor for most of the iteration was not held by its own work: other threads had the
-    /// processors, it waited for the disk, or the process was stopped.
+    /// A loop that did not have a processor for most of the iteration was not held by its own work: other threads had
+    /// the processors, it waited for the disk, or the process was stopped.
     private func report(_ iteration: IterationMonitor.LongIteration) {
         var metadata: Logger.Metadata = [
             "milliseconds": "\(iteration.heldNanoseconds / 1_000_000)",

@@ -288,8 +288,8 @@ final class Evaluator {
 
     /// As ``promise(_:_:)``, for a reader that sees by itself what it has to wait for.
     ///
-    /// - Returns: the version of the last entry at or below `version`, applied or under way, and the position that has to be applied
-    ///   before that is final; zero when it is.
+    /// - Returns: the version of the last entry at or below `version`, applied or under way, and the position that has
+    ///   to be applied before that is final; zero when it is.
     func close(_ version: Version, _ context: EvaluationContext) throws -> (last: Version, position: TipPosition) {
         let last = proposals.last(atOrBelow: version)?.version ?? engine.lastVersion
         return (last, try raiseCeiling(to: version, context))
@@ -308,8 +308,8 @@ final class Evaluator {
         return ceilingPosition > appliedPosition ? ceilingPosition : 0
     }
 
-    /// The largest version for which the applied state is known to be what a read sees, now and for ever: no write that is under
-    /// way or to come has a version at or below it. Costs no write.
+    /// The largest version for which the applied state is known to be what a read sees, now and for ever: no write that
+    /// is under way or to come has a version at or below it. Costs no write.
     ///
     /// - Returns: nil when that would take a promise that is not in the log yet.
     func settledVersion(nowMilliseconds: UInt64) -> Version? {

@@ -13,7 +13,7 @@ import Testing
 @testable import CairnRouter
 
 /// Large writes are cut by the clock, and small ones are answered in between.
-@Suite final class LargeWritePaceTests {
+@Suite final class LargeWriteGateTests {
     private let clock = TestClock()
     private let group: TestGroup
     private let descriptor = CollectionDescriptor(
