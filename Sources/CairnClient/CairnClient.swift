@@ -1,7 +1,7 @@
 public import CairnBSON
 import CairnProtocol
-import CairnScheduling
 import CairnRouter
+import CairnScheduling
 import CairnWire
 public import NIOCore
 import NIOPosix

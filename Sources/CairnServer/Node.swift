@@ -5,8 +5,8 @@ import CairnDefects
 import CairnFiles
 import CairnRaft
 import CairnReplication
-import CairnScheduling
 import CairnRouter
+import CairnScheduling
 import CairnStorage
 import Logging
 import NIOCore

@@ -3,8 +3,8 @@ import CairnDatabase
 import CairnFiles
 import CairnProtocol
 import CairnQuery
-import CairnScheduling
 import CairnRouter
+import CairnScheduling
 import Logging
 import NIOCore
 import NIOPosix

@@ -1,8 +1,8 @@
 import CairnClient
 import CairnProtocol
 import CairnReplication
-import CairnScheduling
 import CairnRouter
+import CairnScheduling
 import Logging
 import NIOCore
 import NIOPosix

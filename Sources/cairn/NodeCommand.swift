@@ -4,8 +4,8 @@ import CairnBase
 import CairnClient
 import CairnProtocol
 import CairnRaft
-import CairnServer
 import CairnRouter
+import CairnServer
 
 /// `cairn node`: nodes join and leave while clients write.
 struct NodeCommand: AsyncParsableCommand {

@@ -1,9 +1,9 @@
-import CairnBase
-import CairnProtocol
-import CairnReplica
 import CairnBSON
+import CairnBase
 import CairnDatabase
+import CairnProtocol
 import CairnQuery
+import CairnReplica
 import CairnRouter
 import CairnTestSupport
 import Testing

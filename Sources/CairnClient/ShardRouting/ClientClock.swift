@@ -1,5 +1,5 @@
-import CairnScheduling
 import CairnRouter
+import CairnScheduling
 import Glibc
 import NIOCore
 

@@ -1,6 +1,6 @@
+import CairnBSON
 import CairnProtocol
 import CairnQuery
-import CairnBSON
 import CairnRouter
 import NIOCore
 

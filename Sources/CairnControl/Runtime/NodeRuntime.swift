@@ -1,11 +1,11 @@
-import CairnDatabase
 import CairnBase
+import CairnDatabase
 import CairnProtocol
 import CairnQuery
 import CairnReplica
 import CairnReplication
-import CairnScheduling
 import CairnRouter
+import CairnScheduling
 import Logging
 
 /// Runs the ``ClusterController`` of one event loop: reports to it, and carries its decisions out with the loop's

@@ -1,5 +1,5 @@
-import CairnDatabase
 import CairnBase
+import CairnDatabase
 import CairnProtocol
 import CairnReplica
 import CairnReplication

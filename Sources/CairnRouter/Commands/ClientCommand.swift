@@ -1,7 +1,7 @@
-import CairnProtocol
-import CairnSecurity
 import CairnBSON
+import CairnProtocol
 import CairnQuery
+import CairnSecurity
 
 /// A command as a driver sent it, taken out of its message.
 public struct ClientCommand: Sendable {

@@ -1,7 +1,7 @@
 import CairnBase
-import CairnSecurity
 import CairnProtocol
 import CairnQuery
+import CairnSecurity
 
 /// What holds for all the work of one command: how long it may take, whose write it is, which moment it reads.
 ///

@@ -1,7 +1,7 @@
-import CairnSecurity
 import CairnBSON
 import CairnProtocol
 import CairnQuery
+import CairnSecurity
 
 /// All that is known about one command beside what it does.
 ///

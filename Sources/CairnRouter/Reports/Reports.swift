@@ -1,8 +1,8 @@
+import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnSecurity
-import CairnBSON
 import CairnQuery
+import CairnSecurity
 
 /// Answers the commands and stages that are about something else than a collection's documents: sizes, indexes' uses,
 /// plans, sessions and operations.

@@ -1,6 +1,6 @@
+import CairnBSON
 import CairnBase
 import CairnDefects
-import CairnBSON
 import CairnProtocol
 import CairnQuery
 

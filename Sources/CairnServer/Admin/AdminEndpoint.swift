@@ -1,8 +1,8 @@
 import CairnBase
-import HummingbirdCore
 import CairnRaft
 import CairnReplication
 import Hummingbird
+import HummingbirdCore
 import Logging
 import NIOCore
 

@@ -1,7 +1,7 @@
 import CairnBSON
 import CairnQuery
-import CairnSecurity
 import CairnRouter
+import CairnSecurity
 
 /// Logging in and out, as the drivers' specification of authentication has it.
 enum LoginCommands {

@@ -1,7 +1,7 @@
 import CairnBSON
 import CairnQuery
-import CairnSecurity
 import CairnRouter
+import CairnSecurity
 import NIOCore
 
 // What ``NodeLoop/admit(_:as:checked:on:)`` asks about who is calling.

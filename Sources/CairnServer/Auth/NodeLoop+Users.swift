@@ -1,6 +1,6 @@
 import CairnQuery
-import CairnSecurity
 import CairnRouter
+import CairnSecurity
 import Logging
 import NIOCore
 

@@ -1,8 +1,8 @@
 import CairnBSON
 import CairnQuery
+import CairnRouter
 import CairnScheduling
 import CairnSecurity
-import CairnRouter
 
 /// The commands that make, change, list and drop users and roles.
 enum UserCommands {

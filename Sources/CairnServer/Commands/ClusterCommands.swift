@@ -1,8 +1,8 @@
-import CairnSecurity
 import CairnBSON
 import CairnQuery
 import CairnReplication
 import CairnRouter
+import CairnSecurity
 
 /// What Cairn's own tools ask a node about the cluster.
 enum ClusterCommands {

@@ -1,9 +1,9 @@
-import CairnProtocol
-import CairnSecurity
 import CairnBSON
 import CairnDatabase
+import CairnProtocol
 import CairnQuery
 import CairnRouter
+import CairnSecurity
 import CairnStorage
 import CairnWire
 import SystemPackage

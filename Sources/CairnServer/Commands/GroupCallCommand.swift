@@ -1,14 +1,13 @@
+import CairnBSON
 import CairnBase
 import CairnClient
-import CairnProtocol
-import CairnScheduling
-import CairnSecurity
-import CairnBSON
-import CairnClient
 import CairnDatabase
+import CairnProtocol
 import CairnQuery
 import CairnReplication
 import CairnRouter
+import CairnScheduling
+import CairnSecurity
 import CairnWire
 
 /// The command by which a routing client (``CairnClient``, `cairn route`) reaches a group on the node that leads it:

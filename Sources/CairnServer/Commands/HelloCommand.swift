@@ -1,7 +1,7 @@
-import CairnSecurity
 import CairnBSON
 import CairnQuery
 import CairnRouter
+import CairnSecurity
 import CairnWire
 
 /// `hello` and its older names: how a driver learns what it talks to. Every node answers as a router does, so a

@@ -1,8 +1,8 @@
-import CairnScheduling
-import CairnSecurity
 import CairnBSON
 import CairnQuery
 import CairnRouter
+import CairnScheduling
+import CairnSecurity
 
 /// What monitors and shells ask about logs and the use of collections.
 enum InventoryCommands {

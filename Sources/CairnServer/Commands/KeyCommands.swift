@@ -1,9 +1,9 @@
-import CairnSecurity
 import CairnBSON
 import CairnFiles
 import CairnQuery
 import CairnReplication
 import CairnRouter
+import CairnSecurity
 import CairnStorage
 
 /// What `cairn key` asks a node about its data keys. No reply has a key in it, only ids.

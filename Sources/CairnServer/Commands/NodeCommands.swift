@@ -1,11 +1,11 @@
+import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnSecurity
-import CairnBSON
 import CairnQuery
 import CairnRaft
 import CairnReplication
 import CairnRouter
+import CairnSecurity
 
 /// How nodes join and leave: what `cairn node` asks any node of the cluster to do.
 enum NodeCommands {

@@ -1,7 +1,7 @@
-import CairnSecurity
 import CairnBSON
 import CairnQuery
 import CairnRouter
+import CairnSecurity
 
 /// `profile`: what of a database's operations this node writes down.
 enum ProfileCommand {

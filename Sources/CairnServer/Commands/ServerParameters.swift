@@ -1,7 +1,7 @@
-import CairnSecurity
 import CairnBSON
 import CairnQuery
 import CairnRouter
+import CairnSecurity
 import CairnWire
 
 /// A setting of the node that clients may read by name, and some of them change while it runs.

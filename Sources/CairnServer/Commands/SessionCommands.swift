@@ -1,8 +1,8 @@
-import CairnScheduling
-import CairnSecurity
 import CairnBSON
 import CairnQuery
 import CairnRouter
+import CairnScheduling
+import CairnSecurity
 
 /// Logical sessions: an id that the client chooses or is given. What a session has written stands with the data that it
 /// changed, so starting one costs nothing. Ending one ends what runs in it, its cursors and its transaction: on

@@ -1,7 +1,7 @@
-import CairnSecurity
 import CairnBSON
 import CairnQuery
 import CairnRouter
+import CairnSecurity
 import Synchronization
 
 /// The fail points of a node that runs for tests. Without a fail point that is on, a command pays one load.

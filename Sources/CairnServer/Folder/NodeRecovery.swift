@@ -4,8 +4,8 @@ import CairnProtocol
 import CairnRaft
 import CairnReplica
 import CairnReplication
-import CairnScheduling
 import CairnRouter
+import CairnScheduling
 import CairnStorage
 
 /// One survivor's part in a ``RecoveryPlan``, when nodes are lost for good and some groups have no majority any more.

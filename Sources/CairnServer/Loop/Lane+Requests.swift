@@ -1,7 +1,7 @@
 import CairnBSON
 import CairnProtocol
-import CairnScheduling
 import CairnRouter
+import CairnScheduling
 import CairnWire
 
 // A burst is many clients that run one line of a program. So requests get their lanes by command, by collection, and by

@@ -1,6 +1,6 @@
 import CairnProtocol
-import CairnScheduling
 import CairnRouter
+import CairnScheduling
 import Glibc
 import NIOCore
 import Synchronization

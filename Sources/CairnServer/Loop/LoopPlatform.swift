@@ -1,5 +1,5 @@
-import CairnControl
 import CairnBase
+import CairnControl
 import CairnProtocol
 import CairnReplica
 import CairnReplication

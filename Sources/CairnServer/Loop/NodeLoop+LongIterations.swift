@@ -1,7 +1,7 @@
 import CairnFiles
 import CairnReplica
-import CairnScheduling
 import CairnRouter
+import CairnScheduling
 import Logging
 import NIOCore
 

@@ -9,8 +9,8 @@ import CairnQuery
 import CairnRaft
 import CairnReplica
 import CairnReplication
-import CairnScheduling
 import CairnRouter
+import CairnScheduling
 import CairnStorage
 import DequeModule
 import Glibc

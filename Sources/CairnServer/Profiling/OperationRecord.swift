@@ -1,6 +1,6 @@
-import CairnSecurity
 import CairnBSON
 import CairnRouter
+import CairnSecurity
 import CairnWire
 
 /// An operation as `system.profile` and the log of slow operations show it, with MongoDB's names for its parts.

@@ -1,7 +1,7 @@
-import CairnSecurity
 import CairnBSON
 import CairnQuery
 import CairnRouter
+import CairnSecurity
 import CairnWire
 import NIOCore
 

@@ -1,8 +1,8 @@
 import CairnBSON
 import CairnClient
 import CairnQuery
-import CairnScheduling
 import CairnRouter
+import CairnScheduling
 import CairnWire
 import Logging
 import NIOCore

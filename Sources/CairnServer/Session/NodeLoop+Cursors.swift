@@ -1,11 +1,11 @@
-import CairnBase
-import CairnProtocol
-import CairnScheduling
-import CairnSecurity
 import CairnBSON
+import CairnBase
 import CairnDatabase
+import CairnProtocol
 import CairnQuery
 import CairnRouter
+import CairnScheduling
+import CairnSecurity
 
 // A client's cursors and sessions are known to all connections of the node, on whichever loop they are.
 extension NodeLoop {

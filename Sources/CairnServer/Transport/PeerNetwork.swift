@@ -5,8 +5,8 @@ import CairnProtocol
 import CairnQuery
 import CairnRaft
 import CairnReplication
-import CairnScheduling
 import CairnRouter
+import CairnScheduling
 import Logging
 import NIOCore
 import Synchronization

@@ -1,5 +1,5 @@
-import CairnScheduling
 import CairnRouter
+import CairnScheduling
 
 /// Time that stands still until a test moves it.
 final class TestClock: Scheduler {

@@ -1,5 +1,5 @@
-import CairnScheduling
 import CairnRouter
+import CairnScheduling
 
 /// Readers that work when they are told to, in the order of what they were given.
 final class TestReaders: Workers {

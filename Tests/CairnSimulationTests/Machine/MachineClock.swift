@@ -1,5 +1,5 @@
-import CairnScheduling
 import CairnRouter
+import CairnScheduling
 
 /// The clocks of one machine: a monotonic one that may run fast or slow, and a wall clock that may jump.
 struct MachineClock {

@@ -1,9 +1,9 @@
 import CairnBSON
+import CairnBase
 import CairnControl
 import CairnDatabase
 import CairnDefects
 import CairnFiles
-import CairnBase
 import CairnProtocol
 import CairnQuery
 import CairnRaft

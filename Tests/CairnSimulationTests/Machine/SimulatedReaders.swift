@@ -1,5 +1,5 @@
-import CairnScheduling
 import CairnRouter
+import CairnScheduling
 
 /// The reader pool: what is given to it is done a little later, in an order that need not be the one in which it came.
 final class SimulatedReaders: Workers {
