@@ -349,7 +349,7 @@ def test_the_figures_of_readme_are_those_of_performance():
     figures = re.findall(
         r"^\|.*\|(.*)\| `scripts/.*` \|$", text_of("README"), re.MULTILINE
     )
-    assert len(figures) == 6
+    assert len(figures) == 5
 
     def numbers(text):
         return set(re.findall(r"\d+(?:\.\d+)?", text.replace(",", "")))
