@@ -3,9 +3,6 @@ import Foundation
 internal import _FoundationICU
 
 /// A moment taken apart in the Gregorian calendar, extended to all years.
-///
-/// The arithmetic is Howard Hinnant's ("chrono-compatible low-level date algorithms"): exact for every day that 64 bits
-/// of milliseconds reach, before 1970 included.
 struct CivilTime: Sendable {
     var year: Int
     /// 1 to 12.
@@ -31,15 +28,8 @@ struct CivilTime: Sendable {
         // Not by multiplying the days: those of the first moment that there is begin before it.
         let remainder = Int(milliseconds % Self.dayMilliseconds)
         let rest = remainder < 0 ? remainder + Int(Self.dayMilliseconds) : remainder
-        let shifted = days + 719_468
-        let era = (shifted >= 0 ? shifted : shifted - 146_096) / 146_097
-        let dayOfEra = shifted - era * 146_097
-        let yearOfEra = (dayOfEra - dayOfEra / 1460 + dayOfEra / 36_524 - dayOfEra / 146_096) / 365
-        let dayOfYear = dayOfEra - (365 * yearOfEra + yearOfEra / 4 - yearOfEra / 100)
-        let shiftedMonth = (5 * dayOfYear + 2) / 153
-        day = dayOfYear - (153 * shiftedMonth + 2) / 5 + 1
-        month = shiftedMonth < 10 ? shiftedMonth + 3 : shiftedMonth - 9
-        year = yearOfEra + era * 400 + (month <= 2 ? 1 : 0)
+        let date = CivilDate(days: days)
+        (year, month, day) = (date.year, date.month, date.day)
         hour = rest / 3_600_000
         minute = rest / 60_000 % 60
         second = rest / 1000 % 60
@@ -51,30 +41,17 @@ struct CivilTime: Sendable {
         return value % divisor < 0 ? quotient - 1 : quotient
     }
 
-    /// Days since 1970-01-01; months and days may lie outside of their ranges and carry over.
-    static func days(year: Int, month: Int, day: Int) -> Int {
-        let months = month - 1
-        let carried = year + Int(floored(Int64(months), by: 12))
-        let month = months - Int(floored(Int64(months), by: 12)) * 12 + 1
-        let shifted = month <= 2 ? carried - 1 : carried
-        let era = (shifted >= 0 ? shifted : shifted - 399) / 400
-        let yearOfEra = shifted - era * 400
-        let dayOfYear = (153 * (month > 2 ? month - 3 : month + 9) + 2) / 5
-        let dayOfEra = yearOfEra * 365 + yearOfEra / 4 - yearOfEra / 100 + dayOfYear
-        return era * 146_097 + dayOfEra - 719_468 + day - 1
-    }
-
     /// Milliseconds since 1970 in the zone of the parts; parts may carry over. Beyond the first and the last moment that 64 bits reach it
     /// goes on at the other end.
     var milliseconds: Int64 {
-        Int64(Self.days(year: year, month: month, day: day)) &* Self.dayMilliseconds
+        Int64(CivilDate.days(year: year, month: month, day: day)) &* Self.dayMilliseconds
             &+ Int64(hour) &* 3_600_000 &+ Int64(minute) &* 60_000 &+ Int64(second) &* 1000 &+ Int64(millisecond)
     }
 
-    private var dayNumber: Int { Self.days(year: year, month: month, day: day) }
+    private var dayNumber: Int { CivilDate.days(year: year, month: month, day: day) }
 
     /// 1 (January 1st) to 366.
-    var dayOfYear: Int { dayNumber - Self.days(year: year, month: 1, day: 1) + 1 }
+    var dayOfYear: Int { dayNumber - CivilDate.days(year: year, month: 1, day: 1) + 1 }
 
     /// 1 (Sunday) to 7 (Saturday).
     var dayOfWeek: Int { ((dayNumber + 4) % 7 + 7) % 7 + 1 }
@@ -92,13 +69,9 @@ struct CivilTime: Sendable {
         return (thursday.year, (thursday.dayOfYear - 1) / 7 + 1)
     }
 
-    static func daysIn(month: Int, year: Int) -> Int {
-        days(year: year, month: month + 1, day: 1) - days(year: year, month: month, day: 1)
-    }
-
     /// Days since 1970 of a day of an ISO week; 1 is Monday.
     static func isoStart(year: Int, week: Int, day: Int) -> Int {
-        let fourth = days(year: year, month: 1, day: 4)
+        let fourth = CivilDate.days(year: year, month: 1, day: 4)
         let weekday = CivilTime(Int64(fourth) * dayMilliseconds).isoDayOfWeek
         return fourth - (weekday - 1) + (week - 1) * 7 + (day - 1)
     }

@@ -111,7 +111,7 @@ extension ExpressionOperators {
             guard let year = try year(0, "year", 40523), let month = try part(1, 1, "month"),
                 let day = try part(2, 1, "day")
             else { return .null }
-            days = CivilTime.days(year: year, month: month, day: day)
+            days = CivilDate.days(year: year, month: month, day: day)
         }
         let local = Int64(days) * CivilTime.dayMilliseconds + Int64(hour) * 3_600_000 + Int64(minute) * 60_000
         let (seconds, isLong) = Int64(second).multipliedReportingOverflow(by: 1000)

@@ -164,7 +164,7 @@ struct ReadMoment {
                 "an incomplete date/time string has been found, with elements missing: \"\(text)\"")
         }
         var time = CivilTime(year: year, month: month, day: day)
-        guard (1...12).contains(month), day >= 1, day <= CivilTime.daysIn(month: month, year: year) else {
+        guard (1...12).contains(month), day >= 1, day <= CivilDate.daysIn(month: month, year: year) else {
             throw DateText.failure(text, "The parsed date was invalid")
         }
         (time.hour, time.minute, time.second) = (hour ?? 0, minute ?? 0, second ?? 0)
