@@ -35,17 +35,14 @@ let package = Package(
         .library(name: "CairnClient", targets: ["CairnClient"]),
     ],
     dependencies: [
+        .package(url: "https://github.com/apple/swift-algorithms", from: "1.2.1"),
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
-        .package(url: "https://github.com/apple/swift-asn1", from: "1.7.4"),
-        .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),
         .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
-        .package(
-            url: "https://github.com/apple/swift-configuration", from: "1.4.0",
-            traits: [.defaults, "YAML", "CommandLineArguments"]),
-        .package(url: "https://github.com/apple/swift-crypto", from: "4.5.2"),
+        .package(url: "https://github.com/apple/swift-configuration", from: "1.4.0", traits: [.defaults, "YAML"]),
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
         .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
+        .package(url: "https://github.com/swiftlang/swift-subprocess", from: "1.0.2", traits: []),
         .package(url: "https://github.com/apple/swift-system", from: "1.8.1"),
         .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
         .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
@@ -99,7 +96,11 @@ let package = Package(
             ],
             swiftSettings: swiftSettings),
         .target(
-            name: "CairnStorage", dependencies: ["CPrefetch", "CairnFiles", "CairnBase"],
+            name: "CairnStorage",
+            dependencies: [
+                "CPrefetch", "CairnBase", "CairnFiles",
+                .product(name: "Algorithms", package: "swift-algorithms"),
+            ],
             swiftSettings: swiftSettings),
         .target(
             name: "CairnRaft",
@@ -108,28 +109,37 @@ let package = Package(
             ],
             swiftSettings: swiftSettings),
         .target(
-            name: "CairnQuery", dependencies: ["CairnBSON", "CPCRE2", "CStepCount"], swiftSettings: swiftSettings,
+            name: "CairnQuery",
+            dependencies: [
+                "CPCRE2", "CStepCount", "CairnBSON",
+                .product(name: "Algorithms", package: "swift-algorithms"),
+            ], swiftSettings: swiftSettings,
             // Collations are those of the ICU that comes with the toolchain.
             linkerSettings: [.linkedLibrary("_FoundationICU")]),
         .target(
-            name: "CairnSecurity", dependencies: ["CCryptoLifetime", "COpenSSL", "CairnBSON", "CairnQuery"],
+            name: "CairnSecurity", dependencies: ["CCryptoLifetime", "COpenSSL", "CairnBSON"],
             swiftSettings: swiftSettings,
             // For SASLprep.
             linkerSettings: [.linkedLibrary("_FoundationICU")]),
         .target(
             name: "CairnProtocol",
-            dependencies: ["CCryptoLifetime", "COpenSSL", "CairnBSON", "CairnBase", "CairnQuery"],
+            dependencies: [
+                "CCryptoLifetime", "COpenSSL", "CairnBSON", "CairnBase", "CairnQuery",
+                .product(name: "Algorithms", package: "swift-algorithms"),
+            ],
             swiftSettings: swiftSettings),
         .target(
             name: "CairnDatabase",
             dependencies: [
                 "CairnBSON", "CairnBase", "CairnDefects", "CairnFiles", "CairnProtocol", "CairnQuery", "CairnStorage",
+                .product(name: "Algorithms", package: "swift-algorithms"),
             ],
             swiftSettings: swiftSettings),
         .target(
             name: "CairnReplication",
             dependencies: [
-                "CairnDefects", "CairnFiles", "CairnBase", "CairnRaft", "CairnStorage",
+                "CairnBase", "CairnDefects", "CairnFiles", "CairnRaft", "CairnStorage",
+                .product(name: "Algorithms", package: "swift-algorithms"),
                 .product(name: "DequeModule", package: "swift-collections"),
             ],
             swiftSettings: swiftSettings),
@@ -146,14 +156,15 @@ let package = Package(
             dependencies: [
                 "CairnBSON", "CairnBase", "CairnDefects", "CairnProtocol", "CairnQuery", "CairnScheduling",
                 "CairnSecurity",
+                .product(name: "Algorithms", package: "swift-algorithms"),
                 .product(name: "DequeModule", package: "swift-collections"),
             ],
             swiftSettings: swiftSettings),
         .target(
             name: "CairnControl",
             dependencies: [
-                "CairnDatabase", "CairnBase", "CairnProtocol", "CairnQuery", "CairnReplica", "CairnReplication",
-                "CairnScheduling", "CairnRouter",
+                "CairnBSON", "CairnBase", "CairnDatabase", "CairnProtocol", "CairnQuery", "CairnReplica",
+                "CairnReplication", "CairnRouter", "CairnScheduling",
                 .product(name: "Logging", package: "swift-log"),
             ],
             swiftSettings: swiftSettings),
@@ -161,25 +172,32 @@ let package = Package(
         // The shells: sockets, clocks and threads.
         .target(name: "CairnCertificates", dependencies: ["CCryptoLifetime", "CX509"], swiftSettings: swiftSettings),
         .target(
-            name: "CairnClient",
+            name: "CairnNetwork",
             dependencies: [
-                "CairnBSON", "CairnBase", "CairnCertificates", "CairnProtocol", "CairnQuery", "CairnRouter",
-                "CairnScheduling", "CairnSecurity", "CairnWire",
+                "CairnBSON", "CairnBase", "CairnCertificates", "CairnProtocol", "CairnRouter", "CairnWire",
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "NIOSSL", package: "swift-nio-ssl"),
                 .product(name: "NIOTLS", package: "swift-nio"),
-                .product(name: "Logging", package: "swift-log"),
+            ],
+            swiftSettings: swiftSettings),
+        .target(
+            name: "CairnClient",
+            dependencies: [
+                "CairnBSON", "CairnBase", "CairnNetwork", "CairnProtocol", "CairnRouter", "CairnScheduling",
+                "CairnSecurity", "CairnWire",
+                .product(name: "NIOCore", package: "swift-nio"),
+                .product(name: "NIOPosix", package: "swift-nio"),
+                .product(name: "NIOSSL", package: "swift-nio-ssl"),
             ],
             swiftSettings: swiftSettings),
         .target(
             name: "CairnServer",
             dependencies: [
-                "CMalloc", "CairnBSON", "CairnCertificates", "CairnClient", "CairnControl", "CairnDatabase",
-                "CairnDefects", "CairnFiles", "CairnBase", "CairnProtocol", "CairnQuery", "CairnRaft",
+                "CMalloc", "CairnBSON", "CairnCertificates", "CairnControl", "CairnDatabase",
+                "CairnDefects", "CairnFiles", "CairnBase", "CairnNetwork", "CairnProtocol", "CairnQuery", "CairnRaft",
                 "CairnReplica", "CairnReplication", "CairnScheduling", "CairnSecurity", "CairnRouter", "CairnStorage",
                 "CairnWire",
-                .product(name: "Crypto", package: "swift-crypto"),
                 .product(name: "HummingbirdCore", package: "hummingbird"),
                 .product(name: "NIOSSL", package: "swift-nio-ssl"),
                 .product(name: "OrderedCollections", package: "swift-collections"),
@@ -190,10 +208,9 @@ let package = Package(
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
-                .product(name: "SwiftASN1", package: "swift-asn1"),
+                .product(name: "Subprocess", package: "swift-subprocess"),
                 .product(name: "SystemPackage", package: "swift-system"),
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
-                .product(name: "X509", package: "swift-certificates"),
                 .product(name: "Yams", package: "Yams"),
             ],
             swiftSettings: swiftSettings),
@@ -204,13 +221,9 @@ let package = Package(
                 "CairnFiles", "CairnProtocol", "CairnRaft", "CairnReplication", "CairnRouter", "CairnServer",
                 "CairnWire",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
-                .product(name: "Configuration", package: "swift-configuration"),
-                .product(name: "Crypto", package: "swift-crypto"),
                 .product(name: "Histogram", package: "hdrhistogram-swift"),
                 .product(name: "Logging", package: "swift-log"),
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
-                .product(name: "SwiftASN1", package: "swift-asn1"),
-                .product(name: "X509", package: "swift-certificates"),
             ],
             swiftSettings: swiftSettings),
         .executableTarget(
@@ -263,7 +276,7 @@ let package = Package(
             name: "CairnSchedulingTests", dependencies: ["CairnScheduling", "CairnTestSupport"],
             swiftSettings: suiteSettings),
         .testTarget(
-            name: "CairnSecurityTests", dependencies: ["CairnBSON", "CairnQuery", "CairnSecurity", "CairnTestSupport"],
+            name: "CairnSecurityTests", dependencies: ["CairnBSON", "CairnSecurity", "CairnTestSupport"],
             swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnDatabaseTests",
@@ -303,9 +316,9 @@ let package = Package(
         .testTarget(
             name: "CairnServerTests",
             dependencies: [
-                "CairnBSON", "CairnBase", "CairnClient", "CairnDatabase", "CairnDefects", "CairnFiles", "CairnProtocol",
-                "CairnQuery", "CairnRaft", "CairnReplication", "CairnRouter", "CairnScheduling", "CairnServer",
-                "CairnSimulator", "CairnStorage", "CairnTestSupport", "CairnWire",
+                "CairnBSON", "CairnBase", "CairnClient", "CairnDatabase", "CairnDefects", "CairnFiles", "CairnNetwork",
+                "CairnProtocol", "CairnQuery", "CairnRaft", "CairnReplication", "CairnRouter", "CairnScheduling",
+                "CairnServer", "CairnSimulator", "CairnStorage", "CairnTestSupport", "CairnWire",
                 .product(name: "NIOEmbedded", package: "swift-nio"),
             ],
             swiftSettings: suiteSettings),

@@ -16,6 +16,8 @@ package struct CertificateFacts: Sendable {
         object = parsed
     }
 
+    init(object: CryptoObject) { self.object = object }
+
     /// Takes a reference of its own.
     init?(sharing certificate: OpaquePointer?) {
         guard unsafe X509_up_ref(certificate) == 1, let shared = unsafe CryptoObject(certificate, free: X509_free)
@@ -32,16 +34,6 @@ package struct CertificateFacts: Sendable {
     package var subject: String { unsafe object.with { unsafe Self.text(ofName: X509_get_subject_name($0)) } }
 
     package var issuer: String { unsafe object.with { unsafe Self.text(ofName: X509_get_issuer_name($0)) } }
-
-    /// The subject as the certificate has it, in DER.
-    package var encodedSubject: [UInt8] {
-        unsafe object.with { certificate in
-            var start: UnsafePointer<UInt8>?
-            var count = 0
-            guard unsafe X509_NAME_get0_der(X509_get_subject_name(certificate), &start, &count) == 1 else { return [] }
-            return unsafe Array(UnsafeBufferPointer(start: start, count: count))
-        }
-    }
 
     /// In hexadecimal digits.
     package var serialNumber: String {
@@ -125,7 +117,7 @@ package struct CertificateFacts: Sendable {
                 guard [NID_organizationName, NID_organizationalUnitName, NID_domainComponent].contains(kind) else {
                     return nil
                 }
-                let value = unsafe Self.printed {
+                let value = unsafe printed {
                     unsafe ASN1_STRING_print_ex($0, X509_NAME_ENTRY_get_data(entry), cairn_rfc2253_flags())
                 }
                 return "\(kind)=\(value)"
@@ -137,17 +129,7 @@ package struct CertificateFacts: Sendable {
         unsafe printed { unsafe X509_NAME_print_ex($0, name, 0, cairn_rfc2253_flags()) }
     }
 
-    /// What `print` writes to a stream of libcrypto. It is empty after a failure: half a name may be another's.
-    private static func printed(_ print: (OpaquePointer?) -> Int32) -> String {
-        guard let stream = unsafe BIO_new(BIO_s_mem()) else { return "" }
-        defer { unsafe BIO_free(stream) }
-        guard unsafe print(stream) >= 0 else { return "" }
-        let count = unsafe BIO_ctrl_pending(stream)
-        var bytes = [UInt8](repeating: 0, count: count)
-        return unsafe BIO_read(stream, &bytes, Int32(count)) == count ? String(decoding: bytes, as: UTF8.self) : ""
-    }
-
-    private static func bytes(of string: UnsafePointer<ASN1_STRING>?) -> [UInt8] {
+    static func bytes(of string: UnsafePointer<ASN1_STRING>?) -> [UInt8] {
         unsafe Array(UnsafeBufferPointer(start: ASN1_STRING_get0_data(string), count: Int(ASN1_STRING_length(string))))
     }
 

@@ -159,7 +159,7 @@ actor RoutingCore: LoopActor {
     nonisolated let credentials: Credentials?
     /// Carries all commands of a user who may not route for itself.
     nonisolated let relay: Relay?
-    /// The same for transactions, which are always a node's to carry through.
+    /// Carries transactions, which are always a node's to carry through.
     nonisolated let routers: Relay
     nonisolated let sessions = SessionPool()
     private var isWatching = false
@@ -170,15 +170,15 @@ actor RoutingCore: LoopActor {
     private var gateway: ClusterGateway?
     private var seconds: RepeatedTask?
     private(set) var layout: ClusterLayout?
-    private static let secondsBetweenLooks = 5
-    private var secondsUntilLook = secondsBetweenLooks
-    /// However many operations are sent to a node that the client does not know.
-    private static let nanosecondsBetweenLooks: UInt64 = 50_000_000
-    private var nextLookAt: UInt64 = 0
+    private static let secondsBetweenPolls = 5
+    private var secondsUntilPoll = secondsBetweenPolls
+    /// Limits the polls that operations cause when they are sent to a node that the client does not know.
+    private static let nanosecondsBetweenPolls: UInt64 = 50_000_000
+    private var nextPollAt: UInt64 = 0
     private var nextProbeAt: UInt64 = 0
     /// Commands that have no reply yet.
     private var running = 0
-    /// Waits for the last of them.
+    /// Resumed when the last running command has ended.
     private var drained: CheckedContinuation<Void, Never>?
 
     init(eventLoop: any EventLoop, credentials: Credentials?, mayRoute: Bool) {
@@ -206,18 +206,18 @@ actor RoutingCore: LoopActor {
         return home(of: namespace).flatMap { home in layout?.nodes.first { $0.id == home.leader } }?.clientAddress
     }
 
-    /// With it the router tells groups its time, by which change streams have what it writes in the order of its doing.
+    /// The cluster's level, as the router knows it; nil once the client is closed.
     var level: Level? { router?.level }
 
     func start(layout: ClusterLayout, level: Level?) {
         let gateway = ClusterGateway(layout: layout, credentials: credentials, eventLoop: eventLoop) { [weak self] in
-            self?.assumeIsolated { $0.look() }
+            self?.assumeIsolated { $0.poll() }
         }
         self.gateway = gateway
         self.layout = layout
         router = Router(layout: layout, gateway: gateway, clock: clock) { UInt64.random(in: 0 ... .max) }
         router?.level = level ?? .first
-        router?.askForLevel = { [weak self] in await self?.askForLevel() }
+        router?.caller.askForLevel = { [weak self] in await self?.refresh() }
         seconds = eventLoop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { [weak self] _ in
             self?.assumeIsolated { $0.everySecond() }
         }
@@ -225,9 +225,9 @@ actor RoutingCore: LoopActor {
 
     private func everySecond() {
         router?.tick()
-        secondsUntilLook -= 1
+        secondsUntilPoll -= 1
         // A client with short and rare commands is hardly ever at work just now, and has to hear of a new level too.
-        if secondsUntilLook <= 0, running > 0 || isBelowNewestLevel { look() }
+        if secondsUntilPoll <= 0, running > 0 || isBelowNewestLevel { poll() }
         guard running > 0, !isWatching else { return }
         isWatching = true
         running += 1
@@ -239,30 +239,28 @@ actor RoutingCore: LoopActor {
     }
 
     /// Asks whether nodes have come or gone, unless that was asked a moment ago.
-    private func look() {
-        guard let known = layout, clock.nanoseconds >= nextLookAt else { return }
-        nextLookAt = .max
+    private func poll() {
+        guard clock.nanoseconds >= nextPollAt else { return }
+        nextPollAt = .max
         running += 1
         Task.immediate(executorPreference: tasks) {
-            if let newest = await ClusterDiscovery.layout(newerThan: known, credentials: credentials, on: eventLoop) {
-                layout = newest
-                router?.adopt(newest)
-            }
-            if isBelowNewestLevel { await askForLevel() }
-            secondsUntilLook = Self.secondsBetweenLooks
-            nextLookAt = clock.nanoseconds + Self.nanosecondsBetweenLooks
+            await refresh()
+            secondsUntilPoll = Self.secondsBetweenPolls
+            nextPollAt = clock.nanoseconds + Self.nanosecondsBetweenPolls
             ended()
         }
     }
 
     private var isBelowNewestLevel: Bool { level.map { $0 < Level.known.upperBound } ?? false }
 
-    private func askForLevel() async {
-        guard let layout, let told = await ClusterDiscovery.level(of: layout, credentials: credentials, on: eventLoop),
+    /// Takes the layout and the level from a node. Neither goes back, although answers may overtake each other.
+    private func refresh() async {
+        guard let known = layout, let found = await ClusterDiscovery.poll(known, as: credentials, on: eventLoop),
             let router
         else { return }
-        // Answers may overtake each other.
-        router.level = max(router.level, told)
+        router.adopt(found.layout)
+        layout = router.layout
+        router.level = max(router.level, found.level ?? .first)
     }
 
     func run(

@@ -1,5 +1,4 @@
 public import CairnBSON
-import CairnQuery
 import CairnRouter
 
 /// A place in the order of all changes. Keep it with what was made of the changes, and go on from it later.
@@ -227,7 +226,7 @@ extension ClientError {
     /// Whether a new stream may get on where this one has not.
     fileprivate var allowsResuming: Bool {
         guard let serverCode else { return code == .unreachable }
-        return Router.isResumable(ErrorCode(serverCode)) || serverCode == ErrorCode.cursorNotFound.rawValue
+        return ErrorCode(serverCode).resumesStream || serverCode == ErrorCode.cursorNotFound.rawValue
     }
 }
 

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 import CairnRouter
 import CairnWire
 import NIOCore
@@ -31,7 +30,7 @@ actor Relay {
         self.eventLoop = eventLoop
     }
 
-    /// The node that it keeps to, until that one fails.
+    /// The node that the relay keeps to, until that one fails.
     func usual(of nodes: [String]) -> String { nodes.isEmpty ? "" : nodes[place % nodes.count] }
 
     /// - Parameters:

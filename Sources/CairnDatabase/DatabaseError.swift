@@ -1,3 +1,4 @@
+import CairnProtocol
 import CairnStorage
 
 /// What keeps a replica's database from doing its work, as opposed to what is wrong with a request.
@@ -35,4 +36,15 @@ public struct DatabaseError: Error, Sendable, CustomStringConvertible {
     }
 
     public var description: String { "\(code): \(message)" }
+}
+
+extension DatabaseError {
+    init(wrapping error: any Error) {
+        switch error {
+        case let error as DatabaseError: self = error
+        case let error as StorageError: self.init(error)
+        case let error as ProtocolError: self.init(.malformed, error.message)
+        default: self.init(.corruption, "\(error)")
+        }
+    }
 }

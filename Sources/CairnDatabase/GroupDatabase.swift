@@ -2,7 +2,6 @@ import CairnBSON
 import CairnBase
 import CairnDefects
 import CairnProtocol
-import CairnQuery
 import CairnStorage
 
 /// Everything that one replica of one group knows about documents.
@@ -34,23 +33,20 @@ public final class GroupDatabase {
     /// The tablet. ``replaceEngine(_:)`` exchanges it when a snapshot was installed.
     public private(set) var engine: Engine
     /// The descriptors of the applied state.
-    var catalog: Catalog
+    package private(set) var catalog: Catalog
     /// The transactions that applied state has staged, or finished lately.
-    var staged = StagedTransactions()
+    private(set) var staged = StagedTransactions()
     let cursors: CursorTable
     var snapshotLeases = SnapshotLeases()
     let largeTables = LargeTables()
     /// What a leader has beyond the applied state; nil on a follower.
-    var evaluator: Evaluator?
+    private(set) var evaluator: Evaluator?
     /// The first damage that a read or the engine's background work met; the tablet has to be replaced.
     public private(set) var damage: StorageError?
     /// Damage that reads of several groups met in this tablet.
     let damageMet = DamageMet()
     private var horizon: HistoryHorizon
-    /// Reused for keys of point reads.
-    var keyScratch: [UInt8] = []
-    /// The replies to all point reads of one version have the same body.
-    var lastPointRead: (version: Version, body: Document)?
+    var pointReads = PointReads()
     /// Lent to each ``WriteOperation``.
     let writeLimit = ReadLimit(mayUseDisk: true, isMetered: true, isOfWrite: true)
 
@@ -65,7 +61,6 @@ public final class GroupDatabase {
         self.options = options
         cursors = CursorTable(options: options)
         horizon = HistoryHorizon(historyMilliseconds: options.historyMilliseconds)
-        keyScratch.reserveCapacity(256)
         catalog = Catalog(group: group)
         adopt(try readSystemSpace(of: engine))
     }
@@ -81,8 +76,6 @@ public final class GroupDatabase {
     /// The term of the last applied entry; 0 before the first.
     public private(set) var appliedTerm: UInt64 = 0
 
-    /// Whether the totals of collections are right.
-    private(set) var totalsTrust = TotalsTrust()
     /// Counts the terms that began here.
     private var termsBegun: UInt64 = 0
 
@@ -94,6 +87,9 @@ public final class GroupDatabase {
 
     /// No entry to come has a version at or below this.
     public var ceiling: Version { catalog.ceiling }
+
+    /// The level of the applied state.
+    public var level: Level { catalog.level }
 
     /// Writes a committed entry to the tablet, together with its index and term.
     ///
@@ -110,7 +106,7 @@ public final class GroupDatabase {
         index: UInt64, term: UInt64, payload: ArraySlice<UInt8>, unpacked: UnpackedEntry?
     ) throws(DatabaseError) {
         guard index > engine.mark else { return }
-        let known = unpacked?.payload ?? ownProposal(payload, term: term)
+        let known = unpacked?.payload ?? evaluator?.ownProposal(payload, term: term)
         let decoded = if let known { known } else { try decode(payload) }
         guard decoded.version > engine.lastVersion else {
             throw DatabaseError(
@@ -121,18 +117,16 @@ public final class GroupDatabase {
         }
         var batch = decoded.batch
         let noted = unpacked?.noted ?? batch
-        var trust = totalsTrust
         var staging = StagedTransactions.Changes()
         do {
             if decoded.touchesCatalog {
-                try requireKnownLevel(in: noted)
+                try catalog.requireLevel(in: noted, atMost: options.newestLevel)
                 staging = try staged.changes(by: noted, in: engine)
                 if options.defects.contains(.finishAtOwnVersion) {
                     for late in exchange(&staging.late, with: []) { batch.append(contentsOf: late.batch) }
                 }
             }
-            try trust.note(noted, of: term)
-            noteTerm(term, trust, in: &batch)
+            noteTerm(term, in: &batch)
             try engine.apply(batch, sorted: unpacked?.sorted, at: decoded.version, mark: index, late: staging.late)
             if let evaluator {
                 // To find them again costs the loop less than to look through so many writes.
@@ -141,7 +135,6 @@ public final class GroupDatabase {
                 evaluator.crowded.note(batch, at: decoded.version)
             }
             appliedTerm = term
-            totalsTrust = trust
             if decoded.touchesCatalog {
                 try catalog.apply(noted, at: decoded.version, descriptors: decoded.descriptors)
             }
@@ -155,6 +148,22 @@ public final class GroupDatabase {
             if staged.note(record, of: id, at: decoded.version) { evaluator?.release(id) }
         }
         if let moved = horizon.moved(byApplying: decoded.version) { engine.setHistoryHorizon(moved) }
+    }
+
+    /// Decodes the entry that is to be applied next.
+    func decode(_ payload: ArraySlice<UInt8>) throws(DatabaseError) -> ProposalPayload {
+        do { return try ProposalPayload(decoding: payload, filler: engine.appendPieces) } catch {
+            note(error)
+            throw error
+        }
+    }
+
+    /// Tells the engine how many bytes of an applied batch are pieces of a shipment, which are soon deleted.
+    private func notePieces(in batch: WriteBatch) {
+        batch.forEach { operation in
+            guard case .put(let key, let value) = operation, case .piece = SystemKey(key) else { return }
+            engine.noteTransient(value.count)
+        }
     }
 
     /// Notes an entry without a payload, as a leader's first is.
@@ -178,7 +187,7 @@ public final class GroupDatabase {
     private func applyBookkeeping(_ bookkeeping: WriteBatch, index: UInt64, term: UInt64) throws(DatabaseError) {
         guard index > engine.mark else { return }
         var batch = bookkeeping
-        noteTerm(term, totalsTrust, in: &batch)
+        noteTerm(term, in: &batch)
         do {
             // Before the first payload there is no version yet; zero is no version.
             let version = max(engine.lastVersion, Version(rawValue: 1))
@@ -190,10 +199,8 @@ public final class GroupDatabase {
     }
 
     /// The term is stored when it changes, in the batch of the first entry that has it.
-    private func noteTerm(_ term: UInt64, _ trust: TotalsTrust, in batch: inout WriteBatch) {
-        guard term != appliedTerm || trust != totalsTrust else { return }
-        batch.put(SystemKey.appliedTerm.bytes, SystemKey.bytes(term))
-        batch.put(SystemKey.totalsTrust.bytes, trust.encoded(appliedTerm: term))
+    private func noteTerm(_ term: UInt64, in batch: inout WriteBatch) {
+        if term != appliedTerm { batch.put(SystemKey.appliedTerm.bytes, SystemKey.bytes(term)) }
     }
 
     /// Takes a tablet in place of the current one, as after the installation of a snapshot. Cursors are gone.
@@ -219,19 +226,19 @@ public final class GroupDatabase {
         let catalog: Catalog
         let staged: StagedTransactions
         let appliedTerm: UInt64
-        let totalsTrust: TotalsTrust
         let appliedConfiguration: [UInt8]?
     }
 
     package func readSystemSpace(of engine: Engine) throws(DatabaseError) -> SystemSpace {
         do {
             // First, since what a newer level has stored may not decode.
-            if let level = try engine.get(SystemKey.level.bytes[...]) { try requireKnown(Level(stored: level)) }
+            if let level = try engine.get(SystemKey.level.bytes[...]) {
+                try catalog.requireLevel(stored: level, atMost: options.newestLevel)
+            }
             let term = try engine.get(SystemKey.appliedTerm.bytes[...]).flatMap { SystemKey.number($0) } ?? 0
             return SystemSpace(
                 catalog: try Catalog(group: group, reading: engine), staged: try StagedTransactions(reading: engine),
                 appliedTerm: term,
-                totalsTrust: TotalsTrust(decoding: try engine.get(SystemKey.totalsTrust.bytes[...]), appliedTerm: term),
                 appliedConfiguration: try engine.get(SystemKey.appliedConfiguration.bytes[...]).map { Array($0) })
         } catch {
             throw DatabaseError(wrapping: error)
@@ -243,7 +250,6 @@ public final class GroupDatabase {
         catalog = system.catalog
         staged = system.staged
         appliedTerm = system.appliedTerm
-        totalsTrust = system.totalsTrust
         appliedConfiguration = system.appliedConfiguration
     }
 
@@ -268,11 +274,14 @@ public final class GroupDatabase {
         clock.advance(to: engine.lastVersion)
         clock.advance(to: catalog.ceiling)
         termsBegun += 1
+        // If the era cannot be read, a new one is safe: it only has the collections counted again.
+        let era = try? CollectionTotals.era(in: ReadView(engine: engine, version: nil, limit: nil))
         evaluator = Evaluator(
             term: term, number: termsBegun, engine: engine, catalog: catalog, clock: clock, options: options,
-            totals: TotalsLedger(era: totalsTrust.era ?? term, number: termsBegun),
+            totals: TotalsLedger(era: era ?? term, number: termsBegun),
             transactions: TransactionTable(
-                over: engine, inheriting: staged, seed: options.cursorSeed ^ (term << 40) ^ (termsBegun << 32),
+                over: engine, inheriting: staged, options: options,
+                seed: options.cursorSeed ^ (term << 40) ^ (termsBegun << 32),
                 largeTables: largeTables),
             largeTables: largeTables)
     }
@@ -282,6 +291,9 @@ public final class GroupDatabase {
         evaluator?.transactions.removeAll()
         evaluator = nil
     }
+
+    /// The transactions of which this leader holds something; nil on a follower.
+    package var transactions: TransactionTable? { evaluator?.transactions }
 
     /// The last position whose proposal is applied; zero at the beginning of each term.
     public var appliedPosition: TipPosition { evaluator?.appliedPosition ?? 0 }
@@ -302,6 +314,13 @@ public final class GroupDatabase {
 
     /// To be told whether there are such writes: those that come later wait behind them.
     public func noteReservationQueue(_ isWaitedFor: Bool) { evaluator?.hasReservationQueue = isWaitedFor }
+
+    /// Puts a higher level into the open proposal. Does nothing on a follower, or when the tip has that level.
+    public func record(_ level: Level) {
+        guard let evaluator, evaluator.catalog.level < level else { return }
+        // Only a value that does not decode could fail.
+        try? evaluator.putSystem(.level, SystemKey.bytes(UInt64(level.rawValue))[...])
+    }
 
     /// Whether there is anything to propose.
     public var hasProposal: Bool { evaluator?.hasProposal ?? false }
@@ -332,21 +351,21 @@ public final class GroupDatabase {
         _ request: GroupRequest, _ context: EvaluationContext, mode: ReadMode = .any,
         prepared: PreparedWrite? = nil, slice: WriteSlice? = nil
     ) -> Evaluation {
-        var course = Course()
+        var retry = RequestRetryState()
         return evaluate(
-            request, context, mode: mode, prepared: prepared, slice: slice, course: &course)
+            request, context, mode: mode, prepared: prepared, slice: slice, retry: &retry)
     }
 
-    /// The same for a request that may have to be evaluated several times, each time with the same `course`.
+    /// The same for a request that may have to be evaluated several times, each time with the same `retry`.
     public func evaluate(
         _ request: GroupRequest, _ context: EvaluationContext, mode: ReadMode,
-        prepared: PreparedWrite? = nil, slice: WriteSlice? = nil, course: inout Course
+        prepared: PreparedWrite? = nil, slice: WriteSlice? = nil, retry: inout RequestRetryState
     ) -> Evaluation {
         do {
             guard request.operation.isWrite else {
-                return try read(request, context, mode, &course)
+                return try read(request, context, mode, &retry)
             }
-            return try write(request, context, mode, prepared, slice, &course)
+            return try write(request, context, mode, prepared, slice, &retry)
         } catch {
             note(error)
             return Evaluation(.answer(.failure(GroupFailure(wrapping: error))), restsOn: evaluator?.lastPosition ?? 0)
@@ -367,6 +386,12 @@ public final class GroupDatabase {
         if let error = engine.backgroundError { note(error) }
         if let error = damageMet.take() { note(error) }
         engine.retryFailedWork()
+    }
+
+    /// The leader's state, for a read that a follower cannot answer.
+    func requireTerm() throws(GroupFailure) -> Evaluator {
+        guard let evaluator else { throw .unavailable("this replica does not take part in a term yet") }
+        return evaluator
     }
 
     /// What becomes of a request that has to wait for the end of a transaction.
@@ -406,6 +431,13 @@ public final class GroupDatabase {
     /// How many cursors are open here.
     public var openCursorCount: Int { cursors.count }
 
+    /// What this replica gives to a read over several groups.
+    public var share: GroupShare {
+        GroupShare(
+            group: group, engine: engine, catalog: catalog, options: options, damageMet: damageMet,
+            unsettled: staged.unsettled)
+    }
+
     /// The descriptors that the applied state holds, by collection id.
     public var descriptors: [CollectionDescriptor] {
         catalog.collections.values.map(\.descriptor).sorted { $0.id < $1.id }
@@ -431,9 +463,10 @@ public final class GroupDatabase {
         return found
     }
 
-    /// Bytes of a collection's documents; nil where memory does not have the number, as it has after any write.
+    /// Bytes of a collection's documents, on a leader; nil where memory does not have the number, as it has after
+    /// any write.
     public func documentBytes(of collection: CollectionID) -> UInt64? {
-        guard let era = totalsTrust.era,
+        guard let era = evaluator?.totals.era,
             case .value(let value?)? = try? engine.getCached(CollectionTotals.key(collection))
         else { return nil }
         return (try? CollectionTotals(decoding: value, era: era)).map { UInt64(clamping: $0.bytes) }
@@ -468,17 +501,6 @@ extension GroupFailure {
         case let error as StorageError where error.code == .versionTooOld:
             self = .error(QueryError(.snapshotTooOld, "the read's version is no longer kept: \(error.message)"))
         default: self = .unavailable("\(error)")
-        }
-    }
-}
-
-extension DatabaseError {
-    init(wrapping error: any Error) {
-        switch error {
-        case let error as DatabaseError: self = error
-        case let error as StorageError: self.init(error)
-        case let error as ProtocolError: self.init(.malformed, error.message)
-        default: self.init(.corruption, "\(error)")
         }
     }
 }

@@ -1,3 +1,4 @@
+import CairnBSON
 import Synchronization
 
 /// Bytes that may be held for queries, all together: of one query, of a node.

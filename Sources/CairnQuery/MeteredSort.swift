@@ -1,3 +1,5 @@
+import CairnBSON
+
 extension Array {
     /// Sorts as `sort(by:)` does, under the meter of the run at hand, with which a long sort ends.
     ///

@@ -1,4 +1,5 @@
 import CStepCount
+import CairnBSON
 import Synchronization
 
 /// Counts the steps of one run of a query, and ends it with an error when it has had its share, when its time is over, or when it

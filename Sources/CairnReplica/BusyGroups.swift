@@ -1,4 +1,4 @@
-/// The groups of one loop that have something under way. Only they are flushed, so a turn costs nothing for the others.
+/// The groups of one loop that have something under way. Only they are flushed, so the others cost nothing.
 ///
 /// A group that is left out is not flushed before its next request or tick. So whatever a timer or another thread is to
 /// go on with has to keep its group from being idle (``DataGroup/isIdle``).
@@ -7,7 +7,7 @@ package final class BusyGroups {
 
     package init() {}
 
-    /// Has a group flushed at the end of each turn until it is idle again.
+    /// Has a group flushed at the end of each iteration until it is idle again.
     package func list(_ group: DataGroup) {
         guard !group.isListed else { return }
         group.isListed = true

@@ -38,18 +38,4 @@ public protocol GroupConsensus: AnyObject {
     func resumeApplying(in group: GroupID)
 }
 
-extension GroupConsensus {
-    /// Without followers nothing is on its way to them.
-    public func isUnderWay(_ entry: LogIndex, in group: GroupID) -> Bool { false }
-
-    /// Where groups do not fall silent there is nothing to do.
-    public func seekLeader(of group: GroupID) {}
-
-    /// Where commits are announced by ticks, whoever waits for them has patience.
-    public func announceCommits(of group: GroupID) {}
-
-    /// A host that never asks whether the replica is ready has nothing that waits.
-    public func resumeApplying(in group: GroupID) {}
-}
-
 extension GroupHost: GroupConsensus {}

@@ -1,13 +1,14 @@
 import CairnBSON
+import CairnBase
 import CairnProtocol
-import CairnQuery
 import CairnScheduling
+import CairnSecurity
 
 /// Carries out the commands of clients: finds out which groups a command concerns, asks them, and puts their answers
 /// together as MongoDB would have answered.
 ///
 /// The router itself only wires its parts together and hands each command to one of them. A part is given the parts
-/// below it, and none knows the router.
+/// below it, and none knows the router. The node or client that owns a router calls the parts for all but commands.
 ///
 /// It holds no socket, clock or thread: groups are reached through a ``GroupGateway``, time through a ``Scheduler``.
 /// One router serves all the connections of one event loop, whose commands interleave at every `await`; it is used by
@@ -20,22 +21,24 @@ import CairnScheduling
 public final class Router {
     /// The parts keep the options that they began with. The two limits that can change reach them with ``tick()``.
     public private(set) var options: RouterOptions
-    let caller: GroupCaller
+    package let caller: GroupCaller
+    package let cursors: Cursors
+    package let transactions: Transactions
+    package let commits: Commits
+    package let reports: Reports
+    package let streams: Streams
+    package let listings: Listings
+    package let copier: Copier
+    package let indexes: Indexes
+    package let upkeep: CatalogUpkeep
+    package let layouts: LayoutStore
+    package let directory: DirectoryStore
     let catalog: Catalog
-    let cursors: Cursors
     let snapshots: Snapshots
-    let transactions: Transactions
-    let commits: Commits
-    let statistics: Reports
     let reads: Reads
     let writes: Writes
-    let streams: Streams
     let aggregation: Aggregation
     let definitions: Definitions
-    let listings: Listings
-    let copier: Copier
-    let indexes: Indexes
-    let upkeep: CatalogUpkeep
 
     /// - Parameters:
     ///   - workers: for work that would hold up the loop; nil does it on the loop.
@@ -55,24 +58,26 @@ public final class Router {
         snapshots = Snapshots(caller)
         transactions = Transactions(catalog, cursors, snapshots)
         commits = Commits(caller: caller, transactions: transactions)
-        statistics = Reports(catalog)
+        reports = Reports(catalog)
         let lets = CommandVariables(work: work, snapshots: snapshots)
         let reader = GroupReader(cursors, snapshots)
-        let virtual = VirtualCollections(catalog: catalog, reports: statistics)
+        let virtual = VirtualCollections(catalog: catalog, reports: reports)
         let pipelines = Pipelines(catalog, cursors, reader, snapshots, virtual)
         reads = Reads(
             catalog: catalog, cursors: cursors, reader: reader, pipelines: pipelines, virtual: virtual, lets: lets)
         writes = Writes(catalog: catalog, cursors: cursors, lets: lets, ids: ids)
         streams = Streams(catalog, cursors, pipelines)
         aggregation = Aggregation(
-            catalog: catalog, cursors: cursors, reader: reader, pipelines: pipelines, reports: statistics,
+            catalog: catalog, cursors: cursors, reader: reader, pipelines: pipelines, reports: reports,
             streams: streams, writes: writes, lets: lets)
-        definitions = Definitions(catalog: catalog, reports: statistics)
-        listings = Listings(catalog: catalog, cursors: cursors, reports: statistics)
+        definitions = Definitions(catalog: catalog, reports: reports)
+        listings = Listings(catalog: catalog, cursors: cursors, reports: reports)
         copier = Copier(
             catalog: catalog, reader: reader, pipelines: pipelines, writes: writes, builds: IndexBuildTable())
         indexes = Indexes(catalog: catalog, copier: copier)
         upkeep = CatalogUpkeep(catalog)
+        layouts = LayoutStore(catalog: catalog)
+        directory = DirectoryStore(catalog: catalog)
     }
 
     /// To be called about once a second: ends the cursors and transactions whose time is over, and keeps the others
@@ -89,6 +94,50 @@ public final class Router {
 
     /// Changes after how long a transaction is aborted.
     public func setTransactionLifetime(nanoseconds: UInt64) { options.transactionNanoseconds = nanoseconds }
+
+    // MARK: - The cluster
+
+    public var layout: ClusterLayout { caller.layout }
+
+    /// Takes a newer layout, and ignores an older one.
+    public func adopt(_ layout: ClusterLayout) { caller.adopt(layout) }
+
+    /// The cluster's level, as the router's owner knows it.
+    public var level: Level {
+        get { caller.level }
+        set { caller.level = newValue }
+    }
+
+    /// The newest version that groups or clients have told this router of. What it writes from now on is newer.
+    public var time: Version { caller.time }
+
+    /// Takes in a client's `$clusterTime`, unless it is too far ahead to be true.
+    package func hear(_ time: Timestamp) { caller.hear(Version(time)) }
+
+    package func home(of namespace: Namespace) -> CollectionHome? { catalog.home(of: namespace) }
+
+    // MARK: - For the commands that a node answers itself
+
+    /// Records that a client has used a session, which keeps the session's cursors open.
+    public func noteUse(ofSession id: Binary) { cursors.table.noteUse(of: id, now: caller.clock.nanoseconds) }
+
+    /// Ends the cursors and transactions that were begun with an account that is no longer valid.
+    package func endWork(where isVoid: (Account) -> Bool) {
+        transactions.abortAll(because: "its user has lost a right") { $0.account.map(isVoid) == true }
+        cursors.close(cursors.table.remove(where: isVoid))
+    }
+
+    /// The documents that match a client's filter, within a command's default time.
+    package func matching(_ filter: Document, among documents: [Document]) async throws(QueryError) -> [Document] {
+        try await catalog.work.matching(filter, among: documents, caller.ownStep)
+    }
+
+    /// Runs `work` on a worker thread, until `limit` or else for a command's default time.
+    package func offload<Value: Sendable>(
+        until limit: UInt64? = nil, _ work: @escaping @Sendable () throws(QueryError) -> Value
+    ) async throws(QueryError) -> Value {
+        try await catalog.work.offload(limit.map { CommandContext(deadline: $0, limit: $0) } ?? caller.ownStep, work)
+    }
 
     // MARK: - Commands
 
@@ -189,5 +238,16 @@ public final class Router {
             reply = Reply.error(error)
         }
         return command.isInTransaction ? Self.labelled(reply, isEnd: isEnd) : reply
+    }
+}
+
+extension Router: GroupLeaders {
+    public var groupCount: Int { layout.groups.count }
+
+    public func ask(
+        leaderOf group: GroupID, _ request: GroupRequest, deadline: UInt64,
+        completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
+    ) {
+        caller.start(GroupCall(group, request), CommandContext(deadline: deadline), completion: completion)
     }
 }

@@ -6,9 +6,9 @@ public struct RouterOptions: Sendable {
     /// How long a command waits for a group that does not answer, when it does not say (`maxTimeMS`): elections pass
     /// within it. One that does not read or change many documents takes no longer altogether.
     public var commandNanoseconds: UInt64 = 15_000_000_000
-    /// How much longer it may take for each statement of a write: a disk may be slow, and a batch may have 100,000.
+    /// The extra time for each statement of a write: a disk may be slow, and a batch may have 100,000.
     public var statementNanoseconds: UInt64 = 1_000_000
-    /// And for each of its bytes: a group writes large documents one at a time, whoever has sent them.
+    /// The extra time for each byte of a write: a group writes large documents one at a time, whoever has sent them.
     public var byteNanoseconds: UInt64 = 2_000
     /// The first pause before a group without a leader is asked again; it doubles from there.
     public var retryPauseNanoseconds: UInt64 = 10_000_000
@@ -30,7 +30,7 @@ public struct RouterOptions: Sendable {
     public var firstBatchDocuments = 101
     /// Bytes that one `$sort` and one `$group` of an aggregation's merging part may hold.
     public var stageMemory = StageMemory()
-    /// Bytes of any other stage of it; above it the command fails instead of the node.
+    /// Bytes that any other stage of the merging part may hold; above it the command fails instead of the node.
     public var mergeBytesMax = 100 << 20
     /// Bytes that the stages of one aggregation's merging part may hold together.
     public var queryBytesMax = 256 << 20
@@ -42,16 +42,16 @@ public struct RouterOptions: Sendable {
     public var argumentBytesAtOnce = 16 << 10
     /// Whether a short query over several groups is answered by one node that has replicas of all of them.
     public var readsJointly = true
-    /// How large a collection gets, in bytes of its group's tables, before it is spread over all groups
-    /// (``DataGroup/outgrown(_:)``). Until then it is whole in the group that its database has. 0 spreads every new
+    /// How large a collection gets, in bytes of its group's tables, before it is sharded over all groups
+    /// (``DataGroup/outgrown(_:)``). Until then it is whole in the group that its database has. 0 shards every new
     /// collection from the start.
-    public var spreadAtBytes: UInt64 = 0
+    public var shardAtBytes: UInt64 = 0
     /// Bytes of documents sent to one group in one request; larger batches go in several.
     public var requestBytesMax = 4 << 20
     /// Documents of an insertion in one such request.
     public var requestDocumentsMax = 2_500
-    /// How long a command that does not have to wait keeps the loop to itself.
-    public var turnNanoseconds: UInt64 = 1_000_000
+    /// The time slice: how long a command that does not have to wait keeps the loop before it yields.
+    public var sliceNanoseconds: UInt64 = 1_000_000
 
     /// A transaction that is open for longer is aborted. The groups have a limit of their own.
     public var transactionNanoseconds: UInt64 = 60_000_000_000

@@ -21,6 +21,7 @@ public final class Node: Service {
     let shared: NodeShared
     let barrier: PeerBarrier
     let loops: [NodeLoop]
+    var replicas: ReplicaReports { ReplicaReports(loops: loops) }
     private let eventLoops: MultiThreadedEventLoopGroup
     private let watchdog: Watchdog
     private let iterationObserver = LoopScheduler.Observer()
@@ -69,14 +70,14 @@ public final class Node: Service {
         defer { renewal.cancel() }
         let rotation = shared.audit.map { log in Task { await log.followHangUps() } }
         defer { rotation?.cancel() }
-        let storage = try NodeStorage.open(configuration, logger: shared.logger)
+        let storage = try await NodeStorage.open(configuration, logger: shared.logger)
         shared.dataKeys.withLock { $0 = storage.dataKeys }
         try takeLayout(from: storage)
         try await storage.prepareTablets(of: shared.layout)
         let peers = PeerNetwork(storage: storage, loops: loops, watchdog: watchdog, barrier: barrier, shared: shared)
         peers.adopt(shared.layout)
+        await loops.start { NodeGateway(loop: $0, node: configuration.node, network: peers) }
         for loop in loops {
-            await loop.start(siblings: loops) { NodeGateway(loop: $0, node: configuration.node, network: peers) }
             try await loop.host(in: storage, peers: peers)
             // Opening the replicas held nobody up: no port is open yet.
             await loop.observeIterations(with: iterationObserver)
@@ -92,7 +93,7 @@ public final class Node: Service {
             ).start(on: $0, group: eventLoops)
         }
         // A node that is alone is closed for good before its first client comes.
-        if shared.layout.nodes.count == 1 { await loops[0].settleRequirements() }
+        if shared.layout.nodes.count == 1 { await loops.settleRequirements() }
         let generations = Task { [loops, standing = shared.standing] in
             await GenerationWatch(loops: loops, peers: peers, acquaintances: storage.acquaintances, standing: standing)
                 .run()
@@ -118,16 +119,18 @@ public final class Node: Service {
                     "data": "\(configuration.dataDirectory)",
                 ])
         }
-        // It ends by itself when the service group asks for a graceful shutdown.
-        try await configuration.address.http.listen(for: "HTTP") { _ in try await admin.run() }
+        // The HTTP server is cancelled at a shutdown: by itself it would wait for a client that reads no responses.
+        try await configuration.address.http.listen(for: "HTTP") { _ in
+            do { try await cancelWhenGracefulShutdown { try await admin.run() } } catch is CancellationError {}
+        }
         shared.logger.info("shutting down", metadata: ["node": "\(configuration.node.rawValue)"])
         for listener in clientListeners { try? await listener.close() }
         for task in [generations, rescues] { task.cancel() }
         // The node still leads its groups during this second. Had it handed them over, peers would try to give them
         // back, and take no writes while they try.
-        await NodeLoop.quiesce(loops, shared)
-        await drain()
-        await NodeLoop.letClientsGo(of: loops)
+        await loops.quiesce()
+        await loops.drainReplicas()
+        await loops.drainClients()
         for task in [generations, rescues] { await task.value }
         for loop in loops { await loop.stop() }
         await peers.stop()
@@ -164,51 +167,5 @@ public final class Node: Service {
         let layout = hasMoved ? stored.relocated(to: configuration.layout.nodes) : stored
         if hasMoved { try? storage.store(layout) }
         _ = shared.adopt(layout)
-    }
-
-    /// Hands leaderships over for up to five seconds: a majority elsewhere takes them, and where there is none nobody can.
-    private func drain() async {
-        for _ in 0..<100 {
-            var isDrained = true
-            for loop in loops where await !loop.drain() { isDrained = false }
-            if isDrained { return }
-            try? await Task.sleep(for: .milliseconds(50))
-        }
-    }
-
-    /// The replicas on this node, in order of their groups.
-    func groupStatuses() async -> [ReplicaStatus] {
-        var all: [ReplicaStatus] = []
-        for loop in loops { all += await loop.groupStatuses() }
-        return all.sorted { $0.group.rawValue < $1.group.rawValue }
-    }
-
-    /// How much room the disk has.
-    func space() async -> DiskSpace? { await loops[0].nodeSpace() }
-
-    /// Groups with a replica here whose leader is not known.
-    func leaderlessGroups() async -> [GroupID] {
-        await groupStatuses().filter { status in
-            if case .follower(nil) = status.role { true } else { false }
-        }.map(\.group)
-    }
-}
-
-extension NodeLoop {
-    func groupStatuses() -> [ReplicaStatus] {
-        replicas.table.groups.keys.compactMap { host?.status(of: $0) }
-    }
-
-    /// How much room the disk has, by this loop's last reading; nil on a router, which has none.
-    var space: DiskSpace? { host?.space }
-
-    /// The worst that any loop of the node knows about the disk.
-    func nodeSpace() async -> DiskSpace? {
-        var worst: DiskSpace?
-        for loop in siblings {
-            guard let space = await loop.space else { continue }
-            if worst.map({ $0.state < space.state }) ?? true { worst = space }
-        }
-        return worst
     }
 }

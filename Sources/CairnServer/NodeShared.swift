@@ -24,7 +24,10 @@ final class NodeShared: Sendable {
     let topology = NodeTopology()
     let profiler = Profiler()
     let connectionCount = ConnectionCount()
-    let requestRoom: Mutex<AdmissionQueue<ConnectionID>>
+    /// See ``RequestMemory``.
+    let requestAdmission: Mutex<AdmissionQueue<ConnectionID>>
+    /// See ``ReplyMemory``.
+    let replyBytes = Atomic(0)
     let counters = OperationCounters()
     let startedAtNanoseconds = monotonicNanoseconds()
     /// The command line, as `getCmdLineOpts` shows it.
@@ -52,7 +55,7 @@ final class NodeShared: Sendable {
         self.logger = logger
         clock = NodeClock(logger: logger)
         newestLayout = Mutex(layout)
-        requestRoom = Mutex(AdmissionQueue(bytesMax: configuration.requestBytesMax))
+        requestAdmission = Mutex(AdmissionQueue(bytesMax: configuration.requestBytesMax))
         workers = WorkerPools(diskThreads: configuration.readerThreads)
         longQueryHelpers = LongQueryHelpers(workers)
     }

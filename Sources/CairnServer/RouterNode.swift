@@ -1,4 +1,4 @@
-import CairnClient
+import CairnNetwork
 import CairnProtocol
 import CairnReplication
 import CairnRouter
@@ -10,29 +10,28 @@ import ServiceLifecycle
 
 /// A router without data: the same commands and the same router as on a node, in front of a cluster elsewhere.
 public final class RouterNode: Service {
-    private let address: ConnectionString
+    private let cluster: any RemoteCluster
     private let endpoint: SocketEndpoint
     private let configuration: NodeConfiguration
     private let arguments: [String]
     private let logger: Logger
 
     /// - Parameters:
-    ///   - address: nodes of the cluster; the first that answers tells of the others.
     ///   - endpoint: where clients connect.
     ///   - certificate: a file with the router's certificate and key; with it, clients have to use TLS.
     ///   - authority: a file with the certificates by which users are believed.
     ///   - revoked: a file with revocation lists, or certificates, that are refused.
-    public init(
-        cluster address: ConnectionString, listening endpoint: SocketEndpoint, arguments: [String], logger: Logger,
+    package init(
+        cluster: any RemoteCluster, listening endpoint: SocketEndpoint, arguments: [String], logger: Logger,
         certificate: String? = nil, authority: String? = nil, revoked: String? = nil
     ) {
-        self.address = address
+        self.cluster = cluster
         self.endpoint = endpoint
         self.arguments = arguments
         self.logger = logger
         var configuration = NodeConfiguration(standaloneIn: "", port: endpoint.port)
         // Otherwise it would lend its own rights to whoever reaches it.
-        if address.credentials?.logsIn == true { configuration.users = .require }
+        if cluster.logsIn { configuration.users = .require }
         if certificate != nil { (configuration.tls, configuration.peerTLS) = (.require, .off) }
         (configuration.tlsFiles.certificate, configuration.tlsFiles.authority) = (certificate, authority)
         (configuration.tlsFiles.revoked, configuration.listenAddresses) = (revoked, ["\(endpoint)"])
@@ -41,7 +40,7 @@ public final class RouterNode: Service {
 
     /// Serves until it is told to shut down.
     ///
-    /// - Throws: ``ClientError`` when no node of the cluster answers, and what keeps the port from being listened on.
+    /// - Throws: when no node of the cluster answers, and what keeps the port from being listened on.
     public func run() async throws {
         FreedMemory.limitHeaps()
         FreedMemory.relieveLoops()
@@ -49,26 +48,16 @@ public final class RouterNode: Service {
         let observer = LoopScheduler.Observer()
         let group = MultiThreadedEventLoopGroup(
             numberOfThreads: configuration.eventLoops, metricsDelegate: observer)
-        let (layout, _, mayRoute) = try await ClusterDiscovery.entrance(address, on: group.next())
-        guard mayRoute else {
-            throw ClientError(.server, "a router's user needs the role __system of the database admin")
-        }
+        let layout = try await cluster.initialLayout(on: group.next())
         try check(against: layout)
-        let credentials = address.credentials
         let shared = NodeShared(configuration: configuration, layout: layout, arguments: arguments, logger: logger)
         try shared.tls.load()
         let renewal = Task { await shared.tls.watch() }
         defer { renewal.cancel() }
         let loops = group.makeIterator().enumerated().map { NodeLoop(eventLoop: $1, index: $0, shared: shared) }
         let (looks, reasonsToLook) = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
-        for loop in loops {
-            await loop.observeIterations(with: observer)
-            await loop.start(siblings: loops) {
-                ClusterGateway(layout: layout, credentials: credentials, eventLoop: $0.eventLoop) {
-                    reasonsToLook.yield()
-                }
-            }
-        }
+        for loop in loops { await loop.observeIterations(with: observer) }
+        await loops.start { cluster.gateway(layout: layout, on: $0.eventLoop) { reasonsToLook.yield() } }
         let listener = try await endpoint.listen(for: "client", key: "--listen") {
             try await ClientListener(
                 loops: loops, connectionsMax: configuration.connectionsMax, connectionCount: shared.connectionCount,
@@ -95,8 +84,8 @@ public final class RouterNode: Service {
         following.cancel()
         await following.value
         try? await listener.close()
-        await NodeLoop.quiesce(loops, shared)
-        await NodeLoop.letClientsGo(of: loops)
+        await loops.quiesce()
+        await loops.drainClients()
         for loop in loops { await loop.stop() }
         await shared.workers.shutDown()
         try await group.shutdownGracefully()
@@ -120,26 +109,15 @@ public final class RouterNode: Service {
 
     /// Asks whether nodes have come or gone.
     private func look(shared: NodeShared, loops: [NodeLoop], on eventLoop: any EventLoop) async {
-        if await loops[0].level < Level.known.upperBound,
-            let level = await ClusterDiscovery.level(of: shared.layout, credentials: address.credentials, on: eventLoop)
-        {
-            for loop in loops { await loop.adopt(min(level, Level.known.upperBound)) }
+        guard let (layout, level) = await cluster.poll(shared.layout, on: eventLoop) else { return }
+        if let level, await loops[0].perform({ $0.router.level }) < Level.known.upperBound {
+            await loops.onEach { $0.router.level = min(level, Level.known.upperBound) }
         }
-        guard
-            let layout = await ClusterDiscovery.layout(
-                newerThan: shared.layout, credentials: address.credentials, on: eventLoop),
-            shared.adopt(layout)
-        else { return }
+        guard layout.version > shared.layout.version, shared.adopt(layout) else { return }
         do throws(ConfigurationError) { try check(against: layout) } catch {
             logger.critical("the router ends", metadata: ["reason": "\(error)"])
             fatalExit()
         }
         for loop in loops { await loop.adopt(layout) }
     }
-}
-
-extension NodeLoop {
-    fileprivate var level: Level { router?.level ?? .first }
-
-    fileprivate func adopt(_ level: Level) { router?.level = level }
 }

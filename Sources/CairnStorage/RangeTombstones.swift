@@ -1,3 +1,5 @@
+import Algorithms
+
 /// One range deletion: every key from `from` up to, not including, `to`, as far as it was written before `version`.
 struct RangeTombstone: Hashable, Sendable {
     var from: [UInt8]
@@ -83,17 +85,7 @@ struct RangeTombstones: Sendable {
     }
 
     private func firstPlace(endingAfter key: BorrowedBytes) -> Int {
-        var low = 0
-        var high = fragments.count
-        while low < high {
-            let middle = (low + high) / 2
-            if fragments[middle].to.withBorrowedBytes({ $0.compare(key) <= 0 }) {
-                low = middle + 1
-            } else {
-                high = middle
-            }
-        }
-        return low
+        fragments.partitioningIndex { $0.to.withBorrowedBytes { $0.compare(key) > 0 } }
     }
 
     /// The place of the fragment that holds `key`.

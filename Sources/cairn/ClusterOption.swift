@@ -62,7 +62,7 @@ struct ClusterOption: ParsableArguments {
     }
 
     private func failure(_ reply: Document) throws -> NodeCommandFailure {
-        guard try reply["codeName"] != "Unauthorized" || ConnectionString.given(address).credentials?.logsIn == true
+        guard try reply["codeName"] != "Unauthorized" || ConnectionString.given(address).logsIn
         else {
             return NodeCommandFailure("the cluster requires a user: write mongodb://USER@HOST:PORT/")
         }

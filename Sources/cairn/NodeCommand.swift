@@ -239,7 +239,7 @@ struct AddressOptions: ParsableArguments {
             throw ValidationError("--client: '\(client)' is no address like 10.0.0.4:27017")
         }
         func above(_ ports: Int) -> String {
-            ConnectionString.address(host: endpoint.host, port: endpoint.port + ports)
+            SocketEndpoint(host: endpoint.host, port: endpoint.port + ports).description
         }
         return command.appending("client", .text(client)).appending("peer", .text(peer ?? above(100)))
             .appending("http", .text(http ?? above(1000)))

@@ -47,7 +47,7 @@ struct Recover: AsyncParsableCommand {
         if let node { flags["node.id"] = "\(node)" }
         do {
             let configuration = try await ConfigurationLoader.load(file: config, flags: flags)
-            try recover(try NodeRecovery(configuration, survivors: survivors, addsReport: !acceptDataLoss))
+            try recover(try await NodeRecovery(configuration, survivors: survivors, addsReport: !acceptDataLoss))
         } catch let code as ExitCode {
             throw code
         } catch {

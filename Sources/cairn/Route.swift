@@ -45,7 +45,7 @@ struct Route: AsyncParsableCommand {
         guard revoked == nil || certificate != nil else { throw ValidationError("--revoked needs --certificate") }
         let address = try ConnectionString.given(cluster)
         let isOpen = open || ProcessInfo.processInfo.environment["CAIRN_SECURITY_OPEN"]?.lowercased() == "true"
-        guard isOpen || endpoint.isLoopback || certificate != nil && address.credentials?.logsIn == true else {
+        guard isOpen || endpoint.isLoopback || certificate != nil && address.logsIn else {
             throw ValidationError(
                 "--listen: \(endpoint) is beyond loopback, where a router has to require users and TLS; to close it, "
                     + "name a user with the role __system in --cluster, and pass --certificate and --authority; or say "

@@ -18,11 +18,14 @@ PAGES = [ROOT / "README.md", ROOT / "Sources/cairn/Cairn.docc/SwiftClient.md"]
 # All of Cairn that a client is made of. The engine, the Raft core and their host are not among them.
 CLIENT_MODULES = {
     "CairnBSON",
+    "CairnCertificates",
     "CairnClient",
     "CairnDefects",
     "CairnBase",
+    "CairnNetwork",
     "CairnProtocol",
     "CairnQuery",
+    "CairnScheduling",
     "CairnSecurity",
     "CairnRouter",
     "CairnWire",

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 import CairnTestSupport
 import Testing
 

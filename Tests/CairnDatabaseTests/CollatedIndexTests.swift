@@ -28,12 +28,22 @@ import Testing
     /// A group with the documents `{_id: 0, a: "a"}` and `{_id: 1, a: "Ａ"}` in a unique index of those rules.
     private func outdated(rules: Value?) throws -> TestGroup {
         var index = try Self.index(unique: true)
-        index.options = index.options.removing("$rules")
+        if let rules { index.options.set("$rules", rules) } else { index.options = index.options.removing("$rules") }
         let group = try TestGroup()
-        try group.start([index])
+        // Bytes stand in for rules that tell the two apart.
+        try group.start([.on(1, ["a": 1], unique: true)])
         #expect(try group.insert(["_id": 0, "a": "a"], ["_id": 1, "a": "Ａ"])["n"] == 2)
-        if let rules { try change(group) { $0.indexes[0].options.set("$rules", rules) } }
+        try change(group) { $0.indexes[0] = index }
         return group
+    }
+
+    /// The code with which a document is refused; 6 when the group has the router try again, nil when it is stored.
+    private func refusal(of document: Document, by group: TestGroup) throws -> Value? {
+        do {
+            return try group.insert(document)["writeErrors"]?.asArray?[0]?.asDocument?["code"]
+        } catch GroupFailure.unavailable {
+            return 6
+        }
     }
 
     private func change(_ group: TestGroup, _ step: (inout CollectionDescriptor) -> Void) throws {
@@ -51,26 +61,59 @@ import Testing
             #expect(try group.ids(["a": "A"], Self.with()) == [0, 1])
             #expect(try group.ids(["a": "A"], Self.with(["hint": "c"])) == [0, 1])
             #expect(try (group.plan(["a": "A"], Self.with()).index != nil) == usesIndex)
-            #expect(try group.insert(["_id": 2, "a": "á"])["writeErrors"]?.asArray?[0]?.asDocument?["code"] == refusal)
+            #expect(try self.refusal(of: ["_id": 2, "a": "á"], by: group) == refusal)
             try group.validate()
         }
-        try check(refusal: rules == nil ? 11000 : 117)
-        let outdated = try #require(group.database.outdatedIndexes.first).indexes
+        try check(refusal: rules == nil ? 6 : 117)
+        let outdated = try #require(group.database.catalog.outdatedIndexes.first).indexes
         for _ in 0..<2 { try change(group) { $0.addSuccessors(of: outdated) } }
-        try check(refusal: rules == nil ? 11000 : 117)
+        try check(refusal: rules == nil ? 6 : 117)
         try group.run(group.request(.buildIndex, ["index": 2]))
         try change(group) { _ in }
-        try check(refusal: 11000)
+        try check(refusal: rules == nil ? 6 : 11000)
         try change(group) { $0.promote($0.indexes[1]) }
         try check(refusal: 11000, usesIndex: true)
-        #expect(group.descriptor.indexes.count == 1 && group.database.outdatedIndexes.isEmpty)
+        #expect(group.descriptor.indexes.count == 1 && group.database.catalog.outdatedIndexes.isEmpty)
+    }
+
+    @Test(arguments: [false, true])
+    func aSparseIndexThatRecordsNoRulesIsRebuiltAndHoldsUpWritesOnlyIfUnique(isUnique: Bool) throws {
+        let group = try TestGroup()
+        // Like a sparse index without rules, this one has a key for the array that leads to nothing.
+        try group.start([.on(1, ["a.b": 1], unique: isUnique)])
+        try group.insert(["_id": 0, "a": [["c": 1]]], ["_id": 1, "a": [["b": 1]]])
+        try change(group) { $0.indexes[0].isSparse = true }
+        #expect(try group.plan(["a.b": 1]).index == nil && group.ids(["a.b": 1]) == [1])
+        #expect(try refusal(of: ["_id": 2, "a": [["b": 2]]], by: group) == (isUnique ? 6 : nil))
+        let outdated = try #require(group.database.catalog.outdatedIndexes.first).indexes
+        try change(group) { $0.addSuccessors(of: outdated) }
+        try group.run(group.request(.buildIndex, ["index": 2]))
+        try change(group) { $0.promote($0.indexes[1]) }
+        #expect(try group.plan(["a.b": 1]).index != nil && group.ids(["a.b": 2]) == (isUnique ? [] : [2]))
+        #expect(try refusal(of: ["_id": 3, "a": [["c": 1]]], by: group) == nil)
+        #expect(try refusal(of: ["_id": 4, "a": [["b": 1]]], by: group) == (isUnique ? 11000 : nil))
+        try group.validate()
+    }
+
+    @Test func aUniqueIndexThatWasNeverFilledHoldsUpNoWritesAndIsNotRebuiltOverDuplicates() throws {
+        let group = try filled([])
+        var index = try Self.index(unique: true)
+        index.options = index.options.removing("$rules")
+        try change(group) { ($0.indexes, $0.nextIndexID) = ([index], 2) }
+        #expect(try refusal(of: ["_id": 10, "a": "x"], by: group) == nil)
+        let outdated = try #require(group.database.catalog.outdatedIndexes.first).indexes
+        try change(group) { $0.addSuccessors(of: outdated) }
+        let failure = #expect(throws: GroupFailure.self) { try group.run(group.request(.buildIndex, ["index": 2])) }
+        guard case .error(let error)? = failure else { throw try #require(failure) }
+        #expect(error.code == .duplicateKey)
     }
 
     @Test func anIndexThatALeaderWrotePastIsNotReadByThoseWhoHaveItsRules() throws {
         let group = try outdated(rules: "icu-1.0")
         try group.delete(["_id": 1])
         try change(group) { $0.indexes[0] = $0.indexes[0].underRules() }
-        #expect(try group.plan(["a": "a"], Self.with()).index == nil && group.database.outdatedIndexes.count == 1)
+        #expect(
+            try group.plan(["a": "a"], Self.with()).index == nil && group.database.catalog.outdatedIndexes.count == 1)
     }
 
     @Test func anOldIndexOnAPathWithACombiningMarkServesNothingUntilItIsRebuilt() throws {
@@ -80,7 +123,7 @@ import Testing
         try group.insert(["_id": 0, "a": .document(Document().appending(name, 5))])
         let filter = Document().appending(path, 5)
         #expect(try group.plan(filter).index == nil && group.ids(filter) == [0])
-        let outdated = try #require(group.database.outdatedIndexes.first).indexes
+        let outdated = try #require(group.database.catalog.outdatedIndexes.first).indexes
         try change(group) { $0.addSuccessors(of: outdated) }
         try group.run(group.request(.buildIndex, ["index": 2]))
         try change(group) { $0.promote($0.indexes[1]) }

@@ -28,16 +28,16 @@ import Testing
     ) throws -> Document {
         var request = group.request(operation, body, documents)
         request.transaction = mark
-        var course = Course()
-        var outcome = group.database.evaluate(request, group.context, mode: .cacheOnly, course: &course).outcome
+        var retry = RequestRetryState()
+        var outcome = group.database.evaluate(request, group.context, mode: .cacheOnly, retry: &retry).outcome
         // The first statement waits for the promise of its snapshot.
         if case .again = outcome {
             group.propose()
             try group.applyAll()
-            outcome = group.database.evaluate(request, group.context, mode: .cacheOnly, course: &course).outcome
+            outcome = group.database.evaluate(request, group.context, mode: .cacheOnly, retry: &retry).outcome
         }
         guard case .answer(let answer) = outcome else { throw DatabaseError(.malformed, "no answer: \(outcome)") }
-        mark = course.mark(answering: mark)
+        mark = retry.mark(answering: mark)
         return try answer.result.get().body
     }
 

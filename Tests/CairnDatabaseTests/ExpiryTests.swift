@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 import Testing
 
 @testable import CairnDatabase
@@ -42,8 +41,8 @@ import Testing
         ]
         group.descriptor.epoch += 1
         try group.install()
-        #expect(group.database.expiringIndexes.map(\.index) == [.records])
-        #expect(group.database.expiringIndexes.map(\.afterSeconds) == [5])
+        #expect(group.database.catalog.expiringIndexes.map(\.index) == [.records])
+        #expect(group.database.catalog.expiringIndexes.map(\.afterSeconds) == [5])
         for id in 0..<20 { try group.insert(["_id": .date(milliseconds: Int64(id) * 1_000), "n": Value(id)]) }
         try group.insert(["_id": 1], ["_id": "1970"])
         #expect(try step(group, before: 9_000, limit: 4, index: 0) == ["n": 4, "more": true])
@@ -114,7 +113,7 @@ import Testing
         index.options.set("hidden", true)
         try group.start([index])
         try group.insert(["_id": 1, "t": .date(milliseconds: 1)])
-        #expect(group.database.expiringIndexes.map(\.afterSeconds) == [7])
+        #expect(group.database.catalog.expiringIndexes.map(\.afterSeconds) == [7])
         #expect(try step(group, before: 5)["n"] == 1)
     }
 
@@ -122,7 +121,7 @@ import Testing
         let group = try TestGroup()
         try group.start([.on(1, ["t": 1])])
         try group.insert(["_id": 1, "t": .date(milliseconds: 1)])
-        #expect(group.database.expiringIndexes.isEmpty)
+        #expect(group.database.catalog.expiringIndexes.isEmpty)
         #expect(try step(group, before: 5) == ["n": 0, "more": false])
         #expect(try step(group, before: 5, index: 9) == ["n": 0, "more": false], "nor is one that is gone")
         #expect(try group.find([:]).count == 1)

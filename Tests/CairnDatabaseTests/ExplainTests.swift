@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 import Testing
 
 @testable import CairnDatabase

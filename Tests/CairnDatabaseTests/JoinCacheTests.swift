@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnBase
-import CairnQuery
 import CairnSimulator
 import CairnStorage
 import CairnTestSupport

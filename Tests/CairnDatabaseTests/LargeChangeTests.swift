@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 import CairnStorage
 import CairnTestSupport
 import Testing
@@ -82,7 +81,7 @@ import Testing
         for database in [group.database, follower.database] {
             let unpacked = database.unpacking(of: payload, term: 1)?()
             #expect((unpacked == nil) == database.isLeading, "a leader has them")
-            #expect((unpacked?.payload ?? database.ownProposal(payload, term: 1))?.descriptors.count == 3)
+            #expect((unpacked?.payload ?? database.evaluator?.ownProposal(payload, term: 1))?.descriptors.count == 3)
             try database.apply(index: UInt64(group.log.count), term: 1, payload: payload, unpacked: unpacked)
             #expect(database.descriptor(of: TestGroup.collection) == descriptor)
             database.checkInvariants()
@@ -208,7 +207,8 @@ import Testing
         try group.engine.flush()
         #expect(try group.step(request, .cacheOnly, &prepared) == nil)
         #expect(prepared?.bulks.first?.table === table)
-        #expect(try group.step(request, .cacheOnly, &prepared) != nil && group.database.unfinishedIndexes.isEmpty)
+        #expect(
+            try group.step(request, .cacheOnly, &prepared) != nil && group.database.catalog.unfinishedIndexes.isEmpty)
         try group.validate()
     }
 

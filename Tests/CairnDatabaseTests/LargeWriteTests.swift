@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 import CairnStorage
 import CairnTestSupport
 import Testing

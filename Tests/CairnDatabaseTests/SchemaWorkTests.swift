@@ -47,7 +47,7 @@ import Testing
         group.descriptor.indexes = [.on(1, ["n": 1], unique: true)]
         #expect(try finish(GroupRequest(installing: group.descriptor)) < all / 5)
         #expect(try finish(group.request(.buildIndex, ["index": 1])) < all / 5)
-        #expect(group.database.unfinishedIndexes.isEmpty)
+        #expect(group.database.catalog.unfinishedIndexes.isEmpty)
         try group.validate()
     }
 

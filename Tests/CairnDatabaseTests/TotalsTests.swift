@@ -13,6 +13,16 @@ import Testing
         try group.run(group.request(.count, more)).body["n"]?.int64Exactly
     }
 
+    /// A group that has recorded its level, as every group of a running cluster has.
+    private func started(_ indexes: [IndexDescriptor] = []) throws -> TestGroup {
+        let group = try TestGroup()
+        try group.start(indexes)
+        group.database.record(Level.known.upperBound)
+        group.propose()
+        try group.applyAll()
+        return group
+    }
+
     /// What the group has noted; nil where nobody knows.
     private func noted(_ group: TestGroup) throws -> Int64? {
         // What a count has found out is a log entry, too.
@@ -55,8 +65,7 @@ import Testing
     }
 
     @Test func aCountOfAllIsALookup() throws {
-        let group = try TestGroup()
-        try group.start([.on(1, ["a": 1])])
+        let group = try started([.on(1, ["a": 1])])
         #expect(try count(group) == 0)
         for id in 0..<50 { try group.insert(["_id": Value(id), "a": Value(id % 5)]) }
         try group.update(["a": 3], ["$set": ["text": "longer than before"]], ["multi": true])
@@ -88,8 +97,7 @@ import Testing
     }
 
     @Test func whatOlderBuildsStoredIsCountedOnceAndThenKnown() throws {
-        let group = try TestGroup()
-        try group.start()
+        let group = try started()
         for id in 0..<20 { try group.insert(["_id": Value(id)]) }
         try forgetTotals(of: group)
         let log = group.log
@@ -121,19 +129,17 @@ import Testing
         #expect(try noted(later) == 23 && count(later) == 23)
     }
 
-    @Test func aLeaderThatKeepsNoTotalsMakesThemVoid() throws {
+    @Test func totalsThatALeaderOfLevel1LeftBehindAreVoid() throws {
         let group = try TestGroup()
         try group.start()
         try group.insert(["_id": 1], ["_id": 2])
-        #expect(try noted(group) == 2)
         group.database.endTerm()
         try group.lead(term: 2)
         try writeAsOlderBuild(group, group.request(.insert, [:], [["_id": 3]]))
         #expect(try noted(group) == nil, "nobody trusts what is noted")
-        #expect(group.database.totalsTrust.era == nil)
         try group.reopen()
-        #expect(group.database.totalsTrust.era == nil)
         try group.lead(term: 3)
+        group.database.record(Level.known.upperBound)
         try group.insert(["_id": 4])
         #expect(try noted(group) == nil && count(group) == 4)
         #expect(try noted(group) == 4, "somebody has counted")
@@ -142,26 +148,26 @@ import Testing
         try group.lead(term: 5)
         try group.reopen()
         try group.lead(term: 6)
-        #expect(try noted(group) == 4, "terms in which nothing was written change nothing")
+        try group.insert(["_id": 5])
+        #expect(try noted(group) == 5, "later terms keep the era")
     }
 
-    @Test func aTabletThatAnOlderBuildHadIsNotTrusted() throws {
-        let group = try TestGroup()
-        try group.start()
-        try group.insert(["_id": 1])
-        // The older build notes the new term, and nothing else.
-        var batch = WriteBatch()
-        batch.put(SystemKey.appliedTerm.bytes, SystemKey.bytes(2)[...])
-        try group.engine.apply(
-            batch, at: group.engine.lastVersion, mark: group.engine.mark + 1, durability: .buffered)
-        group.log.append((2, []))
-        try group.reopen()
-        #expect(group.database.totalsTrust.era == nil)
+    @Test func aCountAtTheNewestVersionMakesTotalsKnown() throws {
+        let group = try started()
+        try group.insert(["_id": 1], ["_id": 2])
+        try forgetTotals(of: group)
+        let later = try TestGroup(seed: 2)
+        later.log = group.log
+        try later.lead(term: 2)
+        // As a router asks each group of a sharded collection.
+        var request = later.request(.count)
+        request.readVersion = later.database.appliedVersion
+        #expect(try later.run(request).body["n"] == 2)
+        #expect(try noted(later) == 2)
     }
 
     @Test func aCountAtAVersionIsOfThatVersion() throws {
-        let group = try TestGroup()
-        try group.start()
+        let group = try started()
         try group.insert(["_id": 1], ["_id": 2])
         let version = Int64(bitPattern: group.database.appliedVersion.rawValue)
         try group.insert(["_id": 3])

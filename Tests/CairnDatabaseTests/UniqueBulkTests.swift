@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 import CairnTestSupport
 import Testing
 
@@ -13,14 +12,14 @@ import Testing
         let group: TestGroup
         let request: GroupRequest
         var prepared: PreparedWrite?
-        private var course = Course()
+        private var retry = RequestRetryState()
         private var away: DeferredRead?
         private(set) var answer: GroupAnswer?
 
         init(_ request: GroupRequest, in group: TestGroup) { (self.request, self.group) = (request, group) }
 
         var isChecked: Bool { prepared?.done[0]?.uniqueness != nil }
-        var mark: TransactionMark? { request.transaction.map(course.mark) }
+        var mark: TransactionMark? { request.transaction.map(retry.mark) }
         var reply: Document? { try? answer?.result.get().body }
         var error: Document? { reply?["writeErrors"]?.asArray?[0]?.asDocument }
 
@@ -31,8 +30,8 @@ import Testing
                 return
             }
             let evaluation = group.database.evaluate(
-                request, group.context, mode: .cacheOnly, prepared: prepared, course: &course)
-            if exchange(&course.startsOver, with: false) { prepared = nil }
+                request, group.context, mode: .cacheOnly, prepared: prepared, retry: &retry)
+            if exchange(&retry.startsOver, with: false) { prepared = nil }
             switch evaluation.outcome {
             case .answer(let given): answer = given
             case .deferred(let read): away = read
@@ -149,7 +148,7 @@ import Testing
     @Test func aValueCountsOnceAmongTheLocksOfATransaction() throws {
         let mark = try transaction()
         for start in [0, 200, 0, 200] { #expect(try write(1, start..<start + 200, in: mark).run().reply?["n"] == 1) }
-        #expect(group.database.transactions(group.context).map(\.locks) == [403])
+        #expect(group.database.transactions?.statuses(in: group.database.catalog, group.context).map(\.locks) == [403])
         let refused = try write(2, 400..<600, in: mark).run()
         guard case .failure(.error(let error))? = refused.answer else { throw DatabaseError(.malformed, "no error") }
         #expect(error.code == .transactionTooLarge)
@@ -162,7 +161,7 @@ import Testing
         let body: Document = ["index": 2, "resume": try #require(first.reply?["resume"])]
         let second = try Write(group.request(.buildIndex, body), in: group).run()
         #expect(first.isChecked && second.isChecked && second.answer != nil)
-        #expect(group.database.unfinishedIndexes.isEmpty == (start == 100))
+        #expect(group.database.catalog.unfinishedIndexes.isEmpty == (start == 100))
     }
 
     /// Writes and transactions of few and many values overtake each other at every step.

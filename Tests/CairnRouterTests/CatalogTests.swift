@@ -258,7 +258,7 @@ extension TestCluster {
         var done = false
         let router = routers[0]
         routerTask {
-            await router.resumeCatalogWork()
+            await router.upkeep.run()
             done = true
         }
         while !done {

@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnDatabase
 import CairnProtocol
-import CairnQuery
 import CairnReplication
 import CairnRouter
 import CairnTestSupport
@@ -360,7 +359,7 @@ struct CollectionCopyTests {
             cluster.clock.schedule(afterNanoseconds: 5_000_000_000) {
                 MainActor.assumeIsolated {
                     looked += 1
-                    routerTask { await other.resumeCatalogWork() }
+                    routerTask { await other.upkeep.run() }
                     if looked < 30 { lookAfter() }
                 }
             }

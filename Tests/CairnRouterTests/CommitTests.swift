@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnDatabase
 import CairnProtocol
-import CairnQuery
 import CairnReplica
 import CairnReplication
 import CairnRouter
@@ -37,13 +36,13 @@ import Testing
     }
 
     /// What leaders have the other router do once they have waited in vain.
-    private func runErrands() async throws {
+    private func recoverTransactions() async throws {
         cluster.clock.advance(nanoseconds: 61_000_000_000)
         for _ in 0..<3 {
             _ = try await cluster.runTogether([]) { [cluster] in
                 for (group, member) in cluster.groups.sorted(by: { $0.key < $1.key }) {
                     member.replica.tick()
-                    await cluster.routers[1].run(member.replica.errands, for: group)
+                    await cluster.routers[1].commits.recover(member.replica.recovery, for: group)
                 }
             }
             for group in cluster.groups.values { try group.settle() }
@@ -52,10 +51,10 @@ import Testing
 
     /// All documents are changed, or none; nothing is locked, and nothing remembered but the outcome.
     private func expect(committed: Bool, _ location: SourceLocation = #_sourceLocation) async throws {
-        try await runErrands()
+        try await recoverTransactions()
         let values = try await cluster.all("c", router: 1).map { $0["n"] }
         #expect(values == Array(repeating: committed ? 1 : 0, count: Self.count), sourceLocation: location)
-        #expect(cluster.groups.values.allSatisfy { $0.replica.transactions.isEmpty && $0.replica.errands.isEmpty })
+        #expect(cluster.groups.values.allSatisfy { $0.replica.transactions.isEmpty && $0.replica.recovery.isEmpty })
         let again = try await tryCommit(at: 1)
         #expect(again["code"] == (committed ? nil : 251), "\(again)", sourceLocation: location)
         try await cluster.ok(increment, router: 1)

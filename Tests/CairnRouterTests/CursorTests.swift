@@ -22,7 +22,7 @@ struct CursorTests {
         let sorted = try await cluster.all("a", with: ["sort": ["x": -1], "projection": ["_id": 1]], batchSize: 333)
         #expect(sorted.count == 10_000)
         #expect(sorted.map { ($0["_id"]!.intExactly! * 7919) % 10_007 }.isDescending)
-        #expect(cluster.routers[0].openCursors == 0)
+        #expect(cluster.routers[0].cursors.table.count == 0)
         for number in 1...6 { #expect(cluster.group(number).replica.database.openCursorCount == 0) }
     }
 
@@ -49,10 +49,10 @@ struct CursorTests {
         #expect(reply["cursorsKilled"]?.asArray?.count == 1 && reply["cursorsNotFound"]?.asArray?.count == 1)
         try await cluster.fails(.cursorNotFound, ["getMore": id, "collection": "a"])
         reply = try await cluster.ok(["find": "a", "batchSize": 5])
-        #expect(cluster.routers[0].openCursors == 1)
+        #expect(cluster.routers[0].cursors.table.count == 1)
         cluster.clock.advance(nanoseconds: 601_000_000_000)
         cluster.routers[0].tick()
-        #expect(cluster.routers[0].openCursors == 0)
+        #expect(cluster.routers[0].cursors.table.count == 0)
         for number in 1...3 { #expect(cluster.group(number).replica.database.openCursorCount == 0) }
     }
 
@@ -71,7 +71,7 @@ struct CursorTests {
             cluster.clock.advance(nanoseconds: 1_000_000_000)
         }
         cluster.routers[0].tick()
-        #expect(cluster.routers[0].openCursors == 5)
+        #expect(cluster.routers[0].cursors.table.count == 5)
 
         cluster.clock.advance(nanoseconds: 20_000_000_000)
         func more(_ place: Int) -> Document { ["getMore": ids[place], "collection": "a", "batchSize": 1] }

@@ -88,7 +88,7 @@ import Testing
             .find, collection: descriptor.id, epoch: descriptor.epoch, body: ["filter": ["a": 1]])
         request.token = 77
         replica.execute(request) { _ in }
-        let interruption: Interruption = try #require(replica.running[77])
+        let interruption: Interruption = try #require(replica.runner.running[77])
         let meter = WorkMeter(interruption: interruption)
         try replica.close()
         _ = meter.run { #expect(throws: QueryError.self) { try WorkMeter.count() } }
@@ -113,17 +113,17 @@ import Testing
         #expect(ended == [77: true, 78: false])
     }
 
-    @Test func aGroupThatIsClosedAnswersTheReadsThatItHasPutOff() throws {
+    @Test func aGroupThatIsClosedAnswersTheReadsThatItHasDeferred() throws {
         let replica = cluster.group(1).replica
         var failures = 0
-        replica.putOff(GroupRequest(.find, collection: .system)) {
+        replica.context.deferredReads.append(to: .system) {
             if case .failure(.unavailable) = $0 { failures += 1 }
-        } resume: { _ in
+        } resume: {
             Issue.record("a closed tablet is read")
         }
         #expect(!replica.isIdle)
         try replica.close()
-        #expect(failures == 1 && replica.readsPutOff.isEmpty)
+        #expect(failures == 1 && replica.context.deferredReads.isEmpty)
     }
 
     @Test func aGroupEndsTheReadThatItIsToldOf() async throws {
@@ -148,6 +148,6 @@ import Testing
             return
         }
         #expect(error.code == .interrupted)
-        #expect(replica.running.isEmpty)
+        #expect(replica.runner.running.isEmpty)
     }
 }

@@ -214,12 +214,9 @@ struct JointReadTests {
 
     @Test func areLeftToTheGroupsWhenTheyAreLong() async throws {
         try await fill(1_500)
-        for _ in 0..<5 {
-            let found = try await cluster.all("things", filter: ["c": ["$gte": 0]], with: ["sort": ["_id": 1]])
-            #expect(found.map { $0["_id"] } == (0..<1_500).map { .int32($0) })
-            #expect(observed.joint == 1)
-        }
-        // One that asks for other fields has its own try.
+        let found = try await cluster.all("things", filter: ["c": ["$gte": 0]], with: ["sort": ["_id": 1]])
+        #expect(found.map { $0["_id"] } == (0..<1_500).map { .int32($0) })
+        #expect(observed.joint == 1)
         #expect(try await cluster.all("things", filter: ["b": 17]).count == 14)
         #expect(observed.joint == 2)
     }

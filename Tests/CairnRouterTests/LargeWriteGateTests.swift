@@ -160,7 +160,7 @@ import Testing
         try restart()
         let collection = operation == .buildIndex ? indexed.id : .system
         let request = GroupRequest(operation, collection: collection, epoch: 2, body: ["index": 1])
-        let (database, context) = (group.replica.database, group.replica.context)
+        let (database, context) = (group.replica.database, clock.context)
         guard case .deferred(let read) = database.evaluate(request, context, mode: .cacheOnly).outcome else {
             Issue.record("nothing had to be read")
             return
@@ -204,7 +204,7 @@ import Testing
         insert(0..<1)
         try group.settle()
         #expect(answers.isEmpty)
-        clock.advance(nanoseconds: ProposalWindow.heldBackNanosecondsMax)
+        clock.advance(nanoseconds: Proposer.heldBackNanosecondsMax)
         try group.settle()
         #expect(answers == [1])
     }
@@ -237,7 +237,7 @@ import Testing
     @Test func F12_aCopyPausesBesideClientsAndItsGroupIsNotIdleMeanwhile() throws {
         insert(0..<1)
         clock.nanosecondsOfReading = 0
-        group.replica.backgroundPace.noteStep(from: clock.nanoseconds - 1_000, to: clock.nanoseconds)
+        group.backgroundThrottle.noteStep(from: clock.nanoseconds - 1_000, to: clock.nanoseconds)
         for id in 1...2 { copyDocument(id, bytes: 500_000) }
         try group.settle()
         #expect(answers == [1] && !group.replica.isIdle)
@@ -260,9 +260,9 @@ import Testing
         insertLarge(0)
         insert(1..<2)
         while answers.isEmpty { try #require(try group.turn()) }
-        let sender = group.replica.room.nextForTurn()
+        let sender = group.replica.context.queues.nextForSlice()
         sender?.isInterrupted = true
-        group.replica.room.seat(try #require(sender), until: .turn)
+        group.replica.context.queues.enqueue(try #require(sender), until: .slice)
         try finish()
         #expect(answers == [1, -1] && group.replica.database.hasOrphanedPieces)
         group.replica.tick()
@@ -272,25 +272,25 @@ import Testing
         #expect(answers == [1, -1, 1])
     }
 
-    @Test func F10_aWriteThatFindsTheRoomTakenKeepsItsPlace() throws {
-        let room = WaitingRoom()
-        let writes = (0..<3).map { _ in Waiting(GroupRequest(.update, collection: descriptor.id), 0) { _ in } }
-        for write in writes { room.seat(write, until: .room) }
-        // Two have had their turns, and come back from the readers in the other order.
-        for _ in 0..<2 { _ = room.nextForRoom() }
-        room.seat(writes[1], until: .room)
-        room.seat(writes[0], until: .room)
-        #expect(room.waitingForRoom.map(ObjectIdentifier.init) == writes.map(ObjectIdentifier.init))
+    @Test func F10_aWriteThatFindsTheReservationTakenKeepsItsPlace() throws {
+        let queues = WaitQueues()
+        let writes = (0..<3).map { _ in PendingRequest(GroupRequest(.update, collection: descriptor.id), 0) { _ in } }
+        for write in writes { queues.enqueue(write, until: .reservation) }
+        // Two have had the reservation, and come back from workers in the other order.
+        for _ in 0..<2 { _ = queues.nextForReservation() }
+        queues.enqueue(writes[1], until: .reservation)
+        queues.enqueue(writes[0], until: .reservation)
+        #expect(queues.forReservation.map(ObjectIdentifier.init) == writes.map(ObjectIdentifier.init))
     }
 
     @Test func F02_longRequestsLeaveRoomForShortOnes() {
         var options = DataGroupOptions()
         options.requestBytesMax = 1 << 20
-        let room = WaitingRoom()
+        let queues = WaitQueues()
         func admitted(of length: Int) -> Int {
             let document: Document = ["text": Value(String(repeating: "x", count: length))]
             let request = GroupRequest(.insert, collection: descriptor.id, epoch: 1, documents: [document])
-            return (0..<1_000).count { _ in room.admit(Waiting(request, 0) { _ in }, within: options) }
+            return (0..<1_000).count { _ in queues.admit(PendingRequest(request, 0) { _ in }, within: options) }
         }
         #expect(admitted(of: 20_000) == 52)
         #expect((100..<120).contains(admitted(of: 1_000)))

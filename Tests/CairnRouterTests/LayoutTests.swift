@@ -1,6 +1,6 @@
+import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 import CairnRaft
 import CairnReplication
 import CairnRouter

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnDatabase
-import CairnQuery
 import CairnTestSupport
 import Testing
 

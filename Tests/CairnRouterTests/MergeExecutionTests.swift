@@ -22,12 +22,12 @@ import Testing
         var parts = stride(from: 0, to: documents.count, by: 200).map { Array(documents[$0..<$0 + 200]) }[...]
         var input = MergeExecution.Input.none
         while true {
-            let brief = try execution.advanceBriefly(input, most: most, steps: steps)
+            let brief = try execution.advanceInline(input, most: most, steps: steps)
             if brief == nil { elsewhere += 1 }
             let step = try brief ?? execution.advance(input, most: most)
             results += step.documents
             switch step.needs {
-            case .turn: input = .none
+            case .timeSlice: input = .none
             case .documents: input = parts.popFirst().map { .documents($0) } ?? .end
             case .foreign(let question):
                 #expect(question.collection == "towns")

@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnDatabase
 import CairnProtocol
-import CairnQuery
 import CairnRouter
 import Testing
 

@@ -2,7 +2,6 @@ import CairnBSON
 import CairnBase
 import CairnDatabase
 import CairnProtocol
-import CairnQuery
 import CairnReplica
 import CairnRouter
 import Testing
@@ -13,7 +12,7 @@ import Testing
 
     init() async throws {
         var options = RouterOptions()
-        (options.spreadAtBytes, options.sharedChangeBytes) = (.max, 1 << 10)
+        (options.shardAtBytes, options.sharedChangeBytes) = (.max, 1 << 10)
         cluster = try TestCluster(groups: 3, routers: 2, options: options)
         for router in cluster.routers { router.level = .safeguards }
         for group in cluster.groups.values { group.replica.clusterLevel = .safeguards }

@@ -45,7 +45,7 @@ import Testing
     @Test func F10_aFlushEvaluatesOneTimeSliceOfThemAndAllKeepTheirOrder() throws {
         let before = group.proposals
         group.replica.flush()
-        #expect(group.replica.room.waitsForTerm)
+        #expect(group.replica.context.queues.waitsForEvaluation)
         insert(herd, into: hot)
         try group.settle()
         #expect(written == Array(0...herd))

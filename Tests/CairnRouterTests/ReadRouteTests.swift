@@ -8,7 +8,7 @@ import Testing
 
 /// One router's memory, and reads whose outcomes a script names.
 ///
-/// - `read CHUNKS [joint] [share] [version] [: OUTCOME…]` prints each way that is taken. After the outcomes that are
+/// - `read CHUNKS [joint] [quota] [version] [: OUTCOME…]` prints each way that is taken. After the outcomes that are
 ///   named the read is answered.
 /// - `wait MILLISECONDS`, `own NODE`, `replicas COUNT`, `set OPTION off`.
 private struct ScriptedReads {
@@ -24,7 +24,7 @@ private struct ScriptedReads {
 
     private static let outcomes: [String: ReadRoute.Outcome] = [
         "too-long": .tooLong, "node-failed": .nodeFailed, "refused": .refused, "moments-differ": .momentsDiffer,
-        "shares-too-small": .sharesTooSmall,
+        "quotas-too-small": .quotasTooSmall,
     ]
 
     mutating func run(_ command: String) throws -> [String] {
@@ -45,7 +45,7 @@ private struct ScriptedReads {
         let request = GroupRequest(.find, collection: collection, groups: (1...chunks).map { GroupID($0) })
         let read = ReadRoute.Read(
             collection: collection, chunkCount: Int(chunks), jointRequest: words.contains("joint") ? request : nil,
-            hasShare: words.contains("share"), hasVersion: words.contains("version"))
+            hasQuota: words.contains("quota"), hasVersion: words.contains("version"))
         var route = ReadRoute(read, in: surroundings, now: now, &memory) { 0 }
         var ways: [String] = []
         for outcome in try words.drop(while: { $0 != ":" }).dropFirst().map({ try #require(Self.outcomes[$0]) }) + [
@@ -53,7 +53,7 @@ private struct ScriptedReads {
         ] {
             switch route.way {
             case .joint(let node): ways.append("joint at \(node)")
-            case .each(let moment, let isShare): ways.append("\(isShare ? "shares" : "each") \(moment)")
+            case .each(let moment, let usesQuota): ways.append("\(usesQuota ? "quotas" : "each") \(moment)")
             }
             route.note(outcome, now: now, &memory)
         }

@@ -20,7 +20,7 @@ struct RestingCursorTests {
         options.readsJointly = false
         cluster = try TestCluster(groups: 6, options: options)
         folder = try SpillFolder(in: "/spill", SimulatedFileSystem(seed: 1), reserveBytes: 0)
-        cluster.routers[0].spill = folder
+        cluster.routers[0].cursors.spill = folder
         let pad = Value(String(repeating: "x", count: 500))
         let documents = (0..<Self.count).map { (number: Int) -> Document in
             let order = number * 7 % Self.count

@@ -14,7 +14,7 @@ import Testing
 struct ShardingTests {
     @Test func hashSlotsAreEvenOverSequentialKeys() {
         for groups in [2, 6, 7] {
-            let chunks = ShardMap.spread(over: (1...UInt32(groups)).map { GroupID($0) })
+            let chunks = ShardMap.sharded(over: (1...UInt32(groups)).map { GroupID($0) })
             #expect(chunks.first?.slots.lower == 0 && chunks.last?.slots.upper == HashSlot.count)
             let descriptor = CollectionDescriptor(
                 id: CollectionID(100), uuid: [UInt8](repeating: 0, count: 16), database: "d", name: "c", chunks: chunks)
@@ -44,7 +44,7 @@ struct ShardingTests {
         #expect(ShardKey.id(in: ["x": 5], nil) == nil)
         #expect(ShardKey.id(in: ["$or": [["_id": 5], ["_id": 6]]], nil) == nil)
         #expect(ShardKey.id(in: ["_id": .regex(RegularExpression(pattern: "a"))], nil) == nil)
-        let chunks = ShardMap.spread(over: [1, 2, 3])
+        let chunks = ShardMap.sharded(over: [1, 2, 3])
         let descriptor = CollectionDescriptor(
             id: CollectionID(100), uuid: [UInt8](repeating: 0, count: 16), database: "d", name: "c", chunks: chunks)
         #expect(try ShardKey.targets(for: ["x": 1], in: descriptor, nil).groups == [1, 2, 3])
@@ -59,7 +59,7 @@ struct ShardingTests {
     @Test func eachGroupIsToldOfTheIDsThatItCanHold() throws {
         let descriptor = CollectionDescriptor(
             id: CollectionID(100), uuid: [UInt8](repeating: 0, count: 16), database: "d", name: "c",
-            chunks: ShardMap.spread(over: [1, 2, 3]))
+            chunks: ShardMap.sharded(over: [1, 2, 3]))
         let ids = (0..<100).map { Value.int32($0) }
         let filter: Document = ["x": 1, "_id": ["$in": .array(BSONArray(ids))], "y": ["$gt": 2]]
         let targets = try ShardKey.targets(for: filter, in: descriptor, nil)
@@ -150,10 +150,10 @@ struct ShardingTests {
             id: CollectionID(100), uuid: Array(0..<16), database: "d", name: "c", epoch: 5,
             chunks: ShardMap.whole(in: Chunk.nobody))
         let entry = CatalogEntry(
-            descriptor, state: .moving, since: 77, restore: ShardMap.spread(over: [1, 2, 3]))
+            descriptor, state: .moving, since: 77, restore: ShardMap.sharded(over: [1, 2, 3]))
         let read = try CatalogEntry(entry.document)
         #expect(read.descriptor == descriptor && read.state == .moving && read.since == 77)
-        #expect(read.restore == ShardMap.spread(over: [1, 2, 3]))
+        #expect(read.restore == ShardMap.sharded(over: [1, 2, 3]))
         #expect(entry.document["ns"] == "d.c")
         #expect(CatalogEntry(descriptor, state: .dropping, since: 1).document["ns"] != "d.c")
     }

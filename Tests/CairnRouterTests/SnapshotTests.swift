@@ -2,7 +2,6 @@ import CairnBSON
 import CairnBase
 import CairnDatabase
 import CairnProtocol
-import CairnQuery
 import CairnReplica
 import CairnRouter
 import Testing
@@ -147,7 +146,7 @@ import Testing
         cluster.delays = { [cluster] request, _ in
             guard request.operation == .changes, !exchange(&hasLooked, with: true) else { return nil }
             cluster.clock.wallOffsetMilliseconds = 20_000
-            routerTask { await cluster.routers[1].resumeCatalogWork() }
+            routerTask { await cluster.routers[1].upkeep.run() }
             return 100_000_000
         }
         try await cluster.ok(["shardCollection": "test.whole", "key": ["_id": "hashed"]], database: "admin")

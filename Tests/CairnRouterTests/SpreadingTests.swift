@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnBase
 import CairnDatabase
-import CairnQuery
 import CairnReplication
 import CairnRouter
 import CairnTestSupport
@@ -192,7 +191,7 @@ struct SpreadingTests {
             while !descriptors().contains(where: { $0.name == "users" && !$0.indexes.isEmpty }) { await Task.yield() }
             let declared = descriptors().first { $0.name == "users" }!
             do throws(QueryError) {
-                outcome = ["ok": .double(try await cluster.routers[1].spread(declared) ? 1 : 0)]
+                outcome = ["ok": .double(try await cluster.routers[1].copier.shard(declared) ? 1 : 0)]
             } catch {
                 outcome = Router.errorReply(error)
             }

@@ -2,7 +2,6 @@ import CairnBSON
 import CairnBase
 import CairnDatabase
 import CairnProtocol
-import CairnQuery
 import CairnReplica
 import CairnRouter
 import CairnTestSupport
@@ -54,7 +53,7 @@ import Testing
         return found
     }
 
-    private var recordings: Int { (1...3).reduce(0) { $0 + cluster.group($1).replica.database.recordingCount } }
+    private var recordings: Int { (1...3).reduce(0) { $0 + cluster.group($1).replica.database.catalog.recordingCount } }
 
     @Test func F08_aDocumentIsLookedUpForAsLongAsItsGroupIsCrowded() async throws {
         try await cluster.ok(["insert": "c", "documents": [["_id": 1]]])
@@ -71,7 +70,7 @@ import Testing
     @Test func aClientsRouterThatHasMissedTheRiseOfTheLevelAsksBeforeItRefusesOrKeepsSilent() async throws {
         for router in cluster.routers {
             router.level = .first
-            router.askForLevel = { [unowned router] in router.level = .safeguards }
+            router.caller.askForLevel = { [unowned router] in router.level = .safeguards }
         }
         let stream = try await open(1)
         _ = try await cluster.run(["dropDatabase": 1], router: 1)

@@ -3,11 +3,11 @@ import CairnBase
 import CairnDatabase
 import CairnProtocol
 import CairnRaft
+import CairnReplica
 import CairnReplication
 import CairnSimulator
 import Testing
 
-@testable import CairnReplica
 @testable import CairnRouter
 
 @Suite("Reads that wait for more of a capped collection")
@@ -105,7 +105,7 @@ struct TailTests {
         let group = try makeGroup()
         try insert(1, into: group)
         var answers: [Answer] = []
-        for _ in 0..<group.replica.options.tailsMax + 5 {
+        for _ in 0..<DataGroupOptions().tailsMax + 5 {
             answers.append(try tail(group, after: 1, milliseconds: 1000))
         }
         #expect(answers.filter { $0.result != nil }.count == 5)

@@ -1,4 +1,4 @@
-import CairnQuery
+import CairnBSON
 import Testing
 
 @testable import CairnRouter

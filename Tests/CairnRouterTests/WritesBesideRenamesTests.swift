@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnDatabase
 import CairnProtocol
-import CairnQuery
 import CairnRouter
 import Testing
 
@@ -15,7 +14,7 @@ import Testing
 
     init() async throws {
         var options = RouterOptions()
-        options.spreadAtBytes = .max
+        options.shardAtBytes = .max
         cluster = try TestCluster(groups: 3, routers: 3, options: options)
     }
 

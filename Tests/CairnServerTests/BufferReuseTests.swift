@@ -1,4 +1,4 @@
-import CairnClient
+import CairnNetwork
 import NIOCore
 import Testing
 

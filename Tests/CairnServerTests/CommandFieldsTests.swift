@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 import CairnRouter
 import CairnWire
 import Testing

@@ -2,7 +2,6 @@ import CairnBSON
 import CairnBase
 import CairnDatabase
 import CairnProtocol
-import CairnQuery
 import CairnRaft
 import CairnReplication
 import CairnScheduling
@@ -73,24 +72,24 @@ import Testing
         #expect(router.cursors.table[used] != nil && router.cursors.table[left] == nil)
         clock.nanoseconds += 29 * minute
         router.tick()
-        #expect(router.openCursors == 0)
+        #expect(router.cursors.table.count == 0)
     }
 
     @Test func aSessionTakesItsCursorsWithIt() async throws {
         let first = try open(["find": "stones", "lsid": .document(session(1))])
         let second = try open(["find": "stones", "lsid": .document(session(2))])
         let free = try open(["find": "stones"])
-        await router.closeCursorsInTurns(ofSessions: [try #require(session(1)["id"]?.asBinary)]) { _ in true }
+        await router.cursors.close(ofSessions: [try #require(session(1)["id"]?.asBinary)]) { _ in true }
         #expect(router.cursors.table[first] == nil && router.cursors.table[second] != nil)
-        await router.closeCursorsInTurns(ofSessions: nil) { _ in true }
+        await router.cursors.close(ofSessions: nil) { _ in true }
         #expect(router.cursors.table[second] == nil && router.cursors.table[free] != nil)
     }
 
     @Test func manyCursorsEndAtOnceAndTheirGroupsAreToldInTurns() async throws {
         for number in 1...100 { _ = try open(["find": "stones", "lsid": .document(session(1))], at: Int64(number)) }
         clock.isSliceSpent = true
-        await router.closeCursorsInTurns(ofSessions: nil) { _ in true }
-        #expect(router.openCursors == 0 && gateway.calls == 1)
+        await router.cursors.close(ofSessions: nil) { _ in true }
+        #expect(router.cursors.table.count == 0 && gateway.calls == 1)
         clock.takeNextTurn()
         #expect(gateway.calls == 2)
         clock.isSliceSpent = false
@@ -103,12 +102,12 @@ import Testing
         clock.nanoseconds += 31 * 60 * Self.second
         clock.isSliceSpent = true
         router.tick()
-        #expect(router.openCursors == 99)
+        #expect(router.cursors.table.count == 99)
         let used = try #require(router.cursors.table.sessionIDs.first)
         router.noteUse(ofSession: used)
         clock.isSliceSpent = false
         clock.takeNextTurn()
-        #expect(router.openCursors == 1 && router.cursors.table.sessionIDs == [used])
+        #expect(router.cursors.table.count == 1 && router.cursors.table.sessionIDs == [used])
     }
 
     @Test func aFullTableIsNotSearchedForEachCursorThatIsRefused() throws {
@@ -121,10 +120,10 @@ import Testing
 
     @Test func anIDSaysWhichLoopHasTheCursor() throws {
         for place in [0, 1, 5, 63] {
-            router.numberCursors(ofPlace: place)
+            router.cursors.table.place = place
             for _ in 0..<20 {
                 let id = try open(["find": "stones"])
-                #expect(id > 0 && Router.place(ofCursor: id) == place)
+                #expect(id > 0 && CursorTable.place(of: id) == place)
             }
         }
     }
@@ -134,7 +133,7 @@ import Testing
         let id = try open(["find": "stones", "filter": ["a": 1], "lsid": .document(session(3))])
         _ = try open(["find": "stones", "filter": ["a": .string(BSONString(padding))]])
         router.cursors.table.noteBatch(of: id, documents: 4, wallMilliseconds: 9_000)
-        let shown = await router.idleCursorsInTurns(host: "a:1")
+        let shown = await router.cursors.idle(host: "a:1")
         #expect(shown.count == 2)
         let document = try #require(shown.first { $0["cursor"]?.asDocument?["cursorId"] == .int64(id) })
         #expect(document["type"] == "idleCursor" && document["ns"] == "hill.stones" && document["host"] == "a:1")

@@ -3,7 +3,6 @@ import CairnBase
 import CairnClient
 import CairnDatabase
 import CairnProtocol
-import CairnQuery
 import CairnRouter
 import NIOConcurrencyHelpers
 import Testing

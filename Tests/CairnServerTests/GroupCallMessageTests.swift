@@ -1,10 +1,9 @@
 import CairnBSON
 import CairnBase
+import CairnNetwork
 import CairnProtocol
 import CairnWire
 import Testing
-
-@testable import CairnClient
 
 @Suite struct GroupCallMessageTests {
     @Test func whatIsWrittenIsReadByItsPlaces() throws {

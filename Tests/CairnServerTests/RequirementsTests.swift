@@ -1,6 +1,5 @@
 import CairnBase
 import CairnProtocol
-import CairnQuery
 import Testing
 
 @testable import CairnServer

@@ -7,7 +7,7 @@ import Testing
     private static func value(_ number: Int) -> [UInt8] { Array(repeating: UInt8(number), count: 3 << 20) }
 
     private static func address(of bytes: ArraySlice<UInt8>?) -> UInt? {
-        unsafe bytes?.withUnsafeBufferPointer { unsafe UInt(bitPattern: $0.baseAddress) }
+        unsafe bytes?.withUnsafeBufferPointer { UInt(bitPattern: $0.baseAddress) }
     }
 
     private static func memtable(values count: Int) -> TreeMemtable {

@@ -234,6 +234,44 @@ def test_a_user_of_the_former_spelling_keeps_its_certificate_until_it_is_dropped
     assert code(lambda: site.user_of(holder, username=former)) == 18
 
 
+@pytest.mark.parametrize(
+    "subject, mask, former",
+    [
+        ("/DC=org/C=NO/ST=a/L=b/street=c/OU=d/title=Dr", "utf8only", "2.5.4.12=Dr,OU=d,STREET=c,L=b,ST=a,C=NO,DC=org"),
+        ("/O=Hill, <Stone>;/CN=Eve+GN=Augusta", "utf8only", r"CN=Eve+2.5.4.42=Augusta,O=Hill\, \<Stone\>\;"),
+        ("/O=# #a# b  /CN=J\u00f6rg", "utf8only", "CN=J\u00f6rg," + r"O=\#\ \#a# b\ \ "),
+        ("/O=hill/CN=a_", "nombstr", r"CN=ASN1Any([20\, 2\, 97\, 95]),O=hill"),
+        ("/O=hill/CN=\u77f4", "pkix", "CN=ASN1Any([30\\, 2\\, 119\\, 244]),O=hill"),
+    ],
+)
+def test_a_user_of_the_former_spelling_logs_in_whatever_its_subject_has(site, subject, mask, former):
+    holder = site.main.issue(subject, mask=mask)
+    with MongoClient(site.address) as client:
+        client["$external"].command("createUser", former, roles=[])
+    assert site.user_of(holder) == former != holder.subject
+
+
+@pytest.mark.parametrize(
+    "key, signature",
+    [
+        ("ec -pkeyopt ec_paramgen_curve:P-384", "ecdsa-with-SHA384"),
+        ("rsa:2048", "sha256WithRSAEncryption"),
+        ("ed25519", "ED25519"),
+    ],
+)
+def test_an_authority_that_openssl_made_signs_for_nodes(tmp_path, key, signature):
+    authority = root(tmp_path, "/C=NO/O=hill+OU=top/CN=own", key=key)
+    shutil.copy(authority.folder / "cert", tmp_path / "ca.pem")
+    shutil.copy(authority.folder / "key", tmp_path / "ca.key")
+    shown = cairn("cert", "node", "::1", "10.0.0.1", "*.hill.example", "--dir", tmp_path)
+    assert "a node: CN=::1,OU=nodes,O=hill+OU=top" in shown and "0:0:0:0:0:0:0:1, 10.0.0.1, *.hill.example" in shown
+    assert "OK" in openssl(tmp_path, "verify -x509_strict -CAfile ca.pem node-::1.pem")
+    assert signature in openssl(tmp_path, "x509 -noout -text -in node-::1.pem")
+    assert "is no host name" in cairn("cert", "node", "a,IP:10.0.0.2", "--dir", tmp_path, check=False)
+    shutil.copy(root(tmp_path, "/CN=other").folder / "key", tmp_path / "ca.key")
+    assert "not that of its certificate" in cairn("cert", "client", "ada", "--dir", tmp_path, check=False)
+
+
 def test_E16_a_renewed_certificate_for_another_host_is_not_taken(site):
     number = serial_number(site, site)
     with site.showing(site.main.issue("/O=hill/CN=node", "subjectAltName=DNS:other.example")):

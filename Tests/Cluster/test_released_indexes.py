@@ -1,9 +1,5 @@
 """Indexes and validators that a build made which had neither ICU nor PCRE2."""
 
-import os
-import pathlib
-import signal
-
 import pytest
 from conftest import AS_INSTALLED, ROOT, Cluster
 from pymongo.errors import DuplicateKeyError, WriteError
@@ -38,45 +34,26 @@ def test_indexes_of_former_rules_are_rebuilt_unasked_and_serve_nothing_wrong_mea
         db.caseless.insert_one({"_id": "ABC"})
 
 
-def test_a_rebuild_waits_for_all_nodes_and_goes_on_after_all_were_killed():
-    cluster, count = Cluster(environment=AS_INSTALLED), 60_000
-    folders = [pathlib.Path(cluster.directory, f"node-{number}") for number in (1, 2, 3)]
+def test_a_write_waits_for_the_rebuild_which_needs_only_a_majority():
+    cluster = Cluster(environment=AS_INSTALLED)
 
-    def is_rebuilt():
-        lines = [line for folder in folders for line in (folder / "log").read_text().splitlines()]
-        return any("indexes were rebuilt" in line and f"{DATABASE}.members" in line for line in lines)
-
-    def commits():
-        return sum(group["commitIndex"] for group in observer.admin.command("cairnStatus")["groups"])
-
-    def is_right():
-        assert members.count_documents({"name": "ann"}, collation=CASELESS, hint="name_1") == 2
-        assert members.count_documents({"name": "MEMBER 7"}, collation=CASELESS, hint="name_1") == 1
+    def is_right(members):
         with pytest.raises(DuplicateKeyError):
-            members.insert_one({"name": f"Member {count - 1}"})
+            members.insert_one({"name": "MALMO"})
+        assert members.count_documents({"name": "ann"}, collation=CASELESS, hint="name_1") == 2
+        assert "IXSCAN" in str(members.find({"name": "ann"}, collation=CASELESS).explain())
+        assert members.database.command("validate", "members")["valid"]
 
     try:
         unpack(RELEASED, "cluster", cluster.directory)
         for number in (1, 2):
             cluster.run("start", number)
         cluster.wait_for_leaders(among=[1, 2])
-        observer = cluster.node(1)
-        members = observer[DATABASE].members
-        members.insert_many([{"name": f"member {n}"} for n in range(count)])
-        before = commits()
-        cluster.run("start", 3)
-        assert not is_rebuilt()
-        # The other collections take fewer entries than this. A client that reads makes the rebuild take its time.
-        wait_until(lambda: members.find_one({"_id": 1}) and commits() > before + 100, pause=0)
-        for folder in folders:
-            os.kill(int((folder / "pid").read_text()), signal.SIGKILL)
-        assert not is_rebuilt()
-        wait_until(lambda: "state=up" not in cluster.run("status", check=False))
+        is_right(cluster.node(1)[DATABASE].members)
+        for number in (1, 2):
+            cluster.run("kill", number)
         cluster.mend()
-        is_right()
-        wait_until(is_rebuilt)
-        is_right()
-        assert members.database.command("validate", "members")["valid"]
+        is_right(cluster.node(3)[DATABASE].members)
     finally:
         cluster.remove()
 

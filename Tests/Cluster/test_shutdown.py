@@ -1,8 +1,10 @@
 """What drivers meet while a node or a router shuts down."""
 
+import contextlib
 import os
 import pathlib
 import signal
+import socket
 import subprocess
 import time
 
@@ -52,3 +54,19 @@ def test_a_router_takes_writes_until_drivers_have_acted_on_the_news(cluster):
         finally:
             router.kill()
     assert cluster.node(1).connections["router"].count_documents({}) == 2
+
+
+def test_a_node_ends_although_an_http_client_reads_no_responses(cluster):
+    folder = pathlib.Path(cluster.directory, "node-2")
+    address = ("127.0.0.1", cluster.base + 999 + 2)
+    requests = b"GET /metrics HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n" * 1000
+    with socket.create_connection(address, timeout=3) as client:
+        # The node stops reading requests once its responses have filled the socket.
+        with contextlib.suppress(TimeoutError):
+            while True:
+                client.sendall(requests)
+        os.kill(int((folder / "pid").read_text()), signal.SIGTERM)
+        deadline = time.monotonic() + 20
+        while " state=up " in cluster.run("status").splitlines()[1]:
+            in_time(time.monotonic() < deadline, "the node is still up")
+            time.sleep(0.2)

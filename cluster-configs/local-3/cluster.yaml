@@ -70,8 +70,7 @@ storage:
   # Bytes of the disk that stay free. Below it a node gives its leaderships to nodes with room and takes deletes only;
   # below half of it nothing, until there is room again.
   reserve-bytes: 268435456
-  # Bytes a second that compactions may write, beyond the pauses that they make anyway while nobody waits for them;
-  # 0 sets no limit.
+  # Bytes a second that compactions may write; 0 sets no limit.
   compaction-bytes-per-second: 0
   # Seconds between two passes over the indexes with expireAfterSeconds, which delete what is past.
   ttl-sleep-seconds: 60

@@ -1,6 +1,7 @@
 internal import CairnCertificates
 internal import NIOSSL
 import CairnBSON
+import CairnNetwork
 import CairnSecurity
 import Glibc
 

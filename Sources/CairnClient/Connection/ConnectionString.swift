@@ -1,3 +1,4 @@
+import CairnNetwork
 import CairnSecurity
 
 /// A `mongodb://` address: the hosts that lead into a cluster.
@@ -9,12 +10,7 @@ public struct ConnectionString: Hashable, Sendable {
     public var database: String?
     /// Nil for connections in the clear without a user.
     package private(set) var credentials: Credentials?
-
-    private struct Host: Hashable, Sendable {
-        var host: String
-        var port: Int
-    }
-    private var parsed: [Host]
+    private var parsed: [HostPort]
 
     /// Reads `mongodb://USER:PASSWORD@HOST:PORT,HOST:PORT/database?options`; all but the hosts may be left out.
     ///
@@ -40,12 +36,11 @@ public struct ConnectionString: Hashable, Sendable {
         if let userInfo { parts[0] = parts[0][userInfo.endIndex...].dropFirst() }
         parsed = []
         for part in parts[0].split(separator: ",") {
-            guard
-                let host = Self.hostAndPort(part.contains(":") && !part.hasSuffix("]") ? String(part) : "\(part):27017")
-            else {
+            let hasPort = part.contains(":") && !part.hasSuffix("]")
+            guard let host = HostPort(parsing: hasPort ? String(part) : "\(part):27017") else {
                 throw ClientError(.badAddress, "'\(part)' is not HOST:PORT")
             }
-            parsed.append(Host(host: host.host, port: host.port))
+            parsed.append(host)
         }
         guard !parsed.isEmpty else { throw ClientError(.badAddress, "'\(text)' names no host") }
         if parts.count > 1 {
@@ -60,19 +55,5 @@ public struct ConnectionString: Hashable, Sendable {
     package init(node address: String, as credentials: Credentials?) throws(ClientError) {
         try self.init(address)
         self.credentials = credentials
-    }
-
-    package static func hostAndPort(_ text: String) -> (host: String, port: Int)? {
-        guard let colon = text.lastIndex(of: ":"), colon > text.startIndex,
-            let port = Int(text[text.index(after: colon)...]), (1...65535).contains(port)
-        else { return nil }
-        let host = text[..<colon]
-        guard host.hasPrefix("[") else { return (String(host), port) }
-        return host.hasSuffix("]") && host.count > 2 ? (String(host.dropFirst().dropLast()), port) : nil
-    }
-
-    /// What ``hostAndPort(_:)`` reads: an IPv6 address stands in brackets.
-    package static func address(host: String, port: Int) -> String {
-        host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
     }
 }

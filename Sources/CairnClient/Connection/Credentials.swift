@@ -1,5 +1,5 @@
 import CairnBSON
-import CairnQuery
+import CairnNetwork
 import CairnSecurity
 import NIOCore
 import NIOPosix
@@ -15,8 +15,6 @@ package struct Credentials: Hashable, Sendable {
 
     var tls: Connector.TLS?
     var login: Login?
-
-    package var logsIn: Bool { login != nil }
 
     package static func == (left: Credentials, right: Credentials) -> Bool {
         left.login == right.login && (left.tls == nil) == (right.tls == nil)

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnNetwork
 import CairnScheduling
 import CairnWire
 import Glibc
@@ -23,8 +24,8 @@ public enum ConnectionError: Error, Sendable, CustomStringConvertible {
 
 /// One TCP connection that speaks OP_MSG. Calls may overlap: answers find their callers by request number.
 ///
-/// Lives on one event loop; calls from that loop cross no thread. Messages written in one turn of the loop leave in
-/// one system call.
+/// Lives on one event loop; calls from that loop cross no thread. Messages written in one iteration of the loop leave
+/// in one system call.
 public actor WireConnection: LoopActor {
     public nonisolated let eventLoop: any EventLoop
     public nonisolated var unownedExecutor: UnownedSerialExecutor {
@@ -38,9 +39,9 @@ public actor WireConnection: LoopActor {
     private var nextRequest: Int32 = 1
     private var calls: [Int32: Call] = [:]
     private var sweeper: RepeatedTask?
-    /// Messages of this turn of the loop that have not left yet.
+    /// Messages of this iteration of the loop that have not left yet.
     private var outgoing = ByteBuffer()
-    /// Bytes that do not wait for the end of the turn: the node can begin with them.
+    /// Bytes that do not wait for the end of the iteration: the node can begin with them.
     private static let bytesAtOnce = 32 << 10
     private var flushScheduled = false
     /// Whether answers are being delivered; what their callers send leaves after the last one.
@@ -54,7 +55,7 @@ public actor WireConnection: LoopActor {
     /// Such silence after which the connection is given up. As long as nodes have patience with each other.
     private static let silenceMax = TimeAmount.seconds(2)
 
-    /// One that has no answer yet.
+    /// A call that has no answer yet.
     private struct Call {
         let answer: @Sendable (Result<Document, ConnectionError>) -> Void
         /// When to give it up, in nanoseconds of the loop's clock; nil for when the connection is lost.
@@ -69,22 +70,14 @@ public actor WireConnection: LoopActor {
 
     /// Connects to a node's client port.
     ///
-    /// - Parameter endsWhenSilent: whether the connection ends when the node gives no sign of life for two seconds while a
-    ///   call with a deadline waits. Only for calls of groups, which a `ping` may overtake: behind another command it waits
-    ///   its turn, so that a long one would pass for silence.
+    /// - Parameter endsWhenSilent: whether the connection ends when the node gives no sign of life for two seconds
+    ///   while a call with a deadline waits. Only for calls of groups, which a `ping` may overtake: behind another
+    ///   command it is queued, so that a long one would pass for silence.
     /// - Throws: ``ConnectionError/unreachable(_:)``.
-    public static func connect(
-        host: String, port: Int, on eventLoop: any EventLoop, timeout: TimeAmount = .seconds(2),
-        endsWhenSilent: Bool = false
-    ) async throws(ConnectionError) -> WireConnection {
-        try await connect(
-            host: host, port: port, on: eventLoop, by: Connector(timeout: timeout), endsWhenSilent: endsWhenSilent)
-    }
-
     static func connect(
         host: String, port: Int, on eventLoop: any EventLoop, by connector: Connector, endsWhenSilent: Bool
     ) async throws(ConnectionError) -> WireConnection {
-        let address = ConnectionString.address(host: host, port: port)
+        let address = HostPort(host: host, port: port).description
         let connection = WireConnection(eventLoop: eventLoop, address: address, endsWhenSilent: endsWhenSilent)
         do {
             let channel = try await connector.connect(host: host, port: port, on: eventLoop) {
@@ -117,9 +110,6 @@ public actor WireConnection: LoopActor {
 
     /// Whether calls can still be made.
     public var isOpen: Bool { channel != nil }
-
-    /// Calls that have no answer yet.
-    public var outstanding: Int { calls.count }
 
     /// Sends one command; `answer` is called once, on the connection's loop, perhaps before this returns.
     ///
@@ -254,8 +244,8 @@ public actor WireConnection: LoopActor {
         defer { isReceiving = false }
         do {
             while let frame = try decoder.next() { try deliver(frame) }
-            // Whoever got an answer may have the next question. It leaves before the loop turns to those of other connections, so that the
-            // node has something to do meanwhile.
+            // Whoever got an answer may have sent the next request. It leaves before the loop reads other connections,
+            // so that the node has something to do meanwhile.
             if outgoing.readableBytes > 0 { flush() } else { scheduleFlush() }
         } catch {
             channel?.close(promise: nil)

@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnBase
+import CairnNetwork
 import CairnProtocol
 import CairnRouter
 import CairnWire

@@ -1,6 +1,6 @@
 import CairnBSON
+import CairnNetwork
 import CairnProtocol
-import CairnQuery
 import CairnRouter
 import NIOCore
 
@@ -18,8 +18,8 @@ public enum ClusterDiscovery {
         try await entrance(address, on: eventLoop).layout
     }
 
-    /// The same, the cluster's level, and whether the address's user may send requests straight to the groups.
-    package static func entrance(
+    /// The layout, the cluster's level, and whether the address's user may send requests straight to the groups.
+    static func entrance(
         _ address: ConnectionString, on eventLoop: any EventLoop
     ) async throws(ClientError) -> (layout: ClusterLayout, level: Level?, mayRoute: Bool) {
         let reply = try await ask(address, ["cairnLayout": 1, "$db": "admin"], on: eventLoop, timeout: layoutWithin)
@@ -31,44 +31,22 @@ public enum ClusterDiscovery {
         guard let layout = ClusterLayout(document: reply) else {
             throw ClientError(.malformedAnswer, "what answered is no Cairn node", reply: reply)
         }
-        return (layout, level(in: reply), reply["mayRoute"]?.isTruthy ?? true)
+        let level = reply["level"]?.int64Exactly.flatMap(UInt16.init(exactly:)).map(Level.init)
+        return (layout, level, reply["mayRoute"]?.isTruthy ?? true)
     }
 
-    /// The layout that the first node to answer has, if it is newer than what is known.
-    public static func layout(
-        newerThan known: ClusterLayout, on eventLoop: any EventLoop
-    ) async -> ClusterLayout? {
-        await layout(newerThan: known, credentials: nil, on: eventLoop)
-    }
-
-    package static func layout(
-        newerThan known: ClusterLayout, credentials: Credentials?, on eventLoop: any EventLoop
-    ) async -> ClusterLayout? {
+    /// The layout and the level that the first node of `known` to answer has; nil when none answers.
+    static func poll(
+        _ known: ClusterLayout, as credentials: Credentials?, on eventLoop: any EventLoop
+    ) async -> (layout: ClusterLayout, level: Level?)? {
         for node in known.nodes {
-            guard let address = try? ConnectionString(node: node.clientAddress, as: credentials),
-                let found = try? await layout(from: address, on: eventLoop)
-            else { continue }
-            return found.version > known.version ? found : nil
+            if let found = try? await entrance(
+                ConnectionString(node: node.clientAddress, as: credentials), on: eventLoop)
+            {
+                return (found.layout, found.level)
+            }
         }
         return nil
-    }
-
-    /// The cluster's level, as the first node to answer knows it; nil for one that names none.
-    package static func level(
-        of layout: ClusterLayout, credentials: Credentials?, on eventLoop: any EventLoop
-    ) async -> Level? {
-        for node in layout.nodes {
-            guard let address = try? ConnectionString(node: node.clientAddress, as: credentials),
-                let reply = try? await ask(
-                    address, ["cairnLayout": 1, "$db": "admin"], on: eventLoop, timeout: layoutWithin)
-            else { continue }
-            return level(in: reply)
-        }
-        return nil
-    }
-
-    private static func level(in reply: Document) -> Level? {
-        reply["level"]?.int64Exactly.flatMap(UInt16.init(exactly:)).map(Level.init)
     }
 
     /// The first of these hosts that answers a ping.
@@ -117,5 +95,29 @@ public enum ClusterDiscovery {
             }
         }
         throw ClientError(.unreachable, "no node answered: \(reasons.joined(separator: "; "))")
+    }
+}
+
+extension ConnectionString: RemoteCluster {
+    package var logsIn: Bool { credentials?.login != nil }
+
+    package func initialLayout(on eventLoop: any EventLoop) async throws -> ClusterLayout {
+        let (layout, _, mayRoute) = try await ClusterDiscovery.entrance(self, on: eventLoop)
+        guard mayRoute else {
+            throw ClientError(.server, "a router's user needs the role __system of the database admin")
+        }
+        return layout
+    }
+
+    package func poll(
+        _ known: ClusterLayout, on eventLoop: any EventLoop
+    ) async -> (layout: ClusterLayout, level: Level?)? {
+        await ClusterDiscovery.poll(known, as: credentials, on: eventLoop)
+    }
+
+    package func gateway(
+        layout: ClusterLayout, on eventLoop: any EventLoop, onUnknownNode: @escaping () -> Void
+    ) -> any GroupGateway {
+        ClusterGateway(layout: layout, credentials: credentials, eventLoop: eventLoop, onUnknownNode: onUnknownNode)
     }
 }

@@ -1,13 +1,13 @@
 import CairnBSON
 import CairnBase
+import CairnNetwork
 import CairnProtocol
-import CairnQuery
 import CairnRouter
 import CairnWire
 import NIOCore
 
 /// Reaches every group's replicas over connections to the nodes' client ports. Confined to one event loop.
-public final class ClusterGateway: GroupGateway {
+package final class ClusterGateway: GroupGateway {
     private enum Link {
         case connecting([(WireConnection?) -> Void])
         case open(WireConnection)
@@ -17,7 +17,7 @@ public final class ClusterGateway: GroupGateway {
 
     private let eventLoop: any EventLoop
     private let credentials: Credentials?
-    private var endpoints: [NodeID: (host: String, port: Int)] = [:]
+    private var endpoints: [NodeID: HostPort] = [:]
     private var links: [NodeID: Link] = [:]
     private var isClosed = false
     private let onUnknownNode: () -> Void
@@ -26,12 +26,9 @@ public final class ClusterGateway: GroupGateway {
     ///   - eventLoop: where this is used and its connections live.
     ///   - onUnknownNode: called when a request is to go to a node that the layout does not have: there is a newer one,
     ///     and whoever owns the gateway should look for it now. The request fails, and may be repeated.
-    public convenience init(layout: ClusterLayout, eventLoop: any EventLoop, onUnknownNode: @escaping () -> Void = {}) {
-        self.init(layout: layout, credentials: nil, eventLoop: eventLoop, onUnknownNode: onUnknownNode)
-    }
-
     package init(
-        layout: ClusterLayout, credentials: Credentials?, eventLoop: any EventLoop, onUnknownNode: @escaping () -> Void
+        layout: ClusterLayout, credentials: Credentials? = nil, eventLoop: any EventLoop,
+        onUnknownNode: @escaping () -> Void = {}
     ) {
         self.credentials = credentials
         self.eventLoop = eventLoop
@@ -39,11 +36,9 @@ public final class ClusterGateway: GroupGateway {
         adopt(layout)
     }
 
-    public func adopt(_ layout: ClusterLayout) {
+    package func adopt(_ layout: ClusterLayout) {
         endpoints = [:]
-        for node in layout.nodes {
-            if let parsed = ConnectionString.hostAndPort(node.clientAddress) { endpoints[node.id] = parsed }
-        }
+        for node in layout.nodes { endpoints[node.id] = HostPort(parsing: node.clientAddress) }
         for (node, link) in links where endpoints[node] == nil {
             if case .open(let connection) = link { connection.assumeIsolated { $0.close() } }
             if case .connecting = link { continue }
@@ -51,11 +46,11 @@ public final class ClusterGateway: GroupGateway {
         }
     }
 
-    public var ownNode: NodeID? { nil }
+    package var ownNode: NodeID? { nil }
 
-    public func leader(of group: GroupID) -> NodeID? { nil }
+    package func leader(of group: GroupID) -> NodeID? { nil }
 
-    public func call(
+    package func call(
         _ request: GroupRequest, to group: GroupID, at node: NodeID, deadline: UInt64,
         completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
     ) {
@@ -84,7 +79,7 @@ public final class ClusterGateway: GroupGateway {
     }
 
     /// Ends all connections; calls under way fail, and later ones are refused.
-    public func close() {
+    package func close() {
         isClosed = true
         let links = links
         self.links = [:]

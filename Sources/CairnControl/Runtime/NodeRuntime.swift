@@ -1,3 +1,4 @@
+import CairnBSON
 import CairnBase
 import CairnDatabase
 import CairnProtocol
@@ -82,7 +83,7 @@ package final class NodeRuntime {
         ReplicaReport(
             followers: host.groups.filter { host.role(of: $0)?.isLeader == false }, movedAway: host.dispensableGroups,
             released: host.releasedGroups,
-            needTransactionRecovery: replicas.groupsInOrder.filter { !$0.errands.isEmpty }.map(\.group),
+            needTransactionRecovery: replicas.groupsInOrder.filter { !$0.recovery.isEmpty }.map(\.group),
             canDeleteRetired: host.logBatchesInFlight == 0 && !replicas.retired.isEmpty, isIncomplete: lacksReplicas)
     }
 
@@ -103,9 +104,9 @@ package final class NodeRuntime {
         var longestFailure: UInt64?
         switch job {
         case .reviewLayout: await reviewLayout()
-        case .repairCatalog: await router.resumeCatalogWork()
+        case .repairCatalog: await router.upkeep.run()
         case .recoverTransactions(let group):
-            if let errands = replicas.groups[group]?.errands { await router.run(errands, for: group) }
+            if let recovery = replicas.groups[group]?.recovery { await router.commits.recover(recovery, for: group) }
         case .shardCollections: longestFailure = await shardCollections()
         case .rebuildIndexes: longestFailure = await rebuildIndexes()
         }
@@ -195,10 +196,10 @@ package final class NodeRuntime {
 
     private func reviewLayout() async {
         do throws(QueryError) {
-            let stored = try await router.storedLayout(deadline: clock.nanoseconds + Self.layoutReadNanoseconds)
+            let stored = try await router.layouts.stored(deadline: clock.nanoseconds + Self.layoutReadNanoseconds)
             if let stored { platform.publish(stored) }
             if leadsMeta {
-                try await router.restore(
+                try await router.layouts.restore(
                     platform.layout, over: stored, deadline: clock.nanoseconds + Self.layoutReadNanoseconds)
                 await reviewRequirements()
             }
@@ -243,7 +244,7 @@ package final class NodeRuntime {
         _ change: LayoutChange, since decidedAt: UInt64? = nil
     ) async throws(QueryError) -> ClusterLayout {
         let deadline = (decidedAt ?? clock.nanoseconds) + Self.layoutChangeNanoseconds
-        let layout = try await router.changeLayout(change, deadline: deadline)
+        let layout = try await router.layouts.change(change, deadline: deadline)
         platform.publish(layout)
         return layout
     }
@@ -267,7 +268,7 @@ package final class NodeRuntime {
                 "collection": "\(collection.descriptor.namespace)", "bytes": "\(collection.tableBytes)",
             ]
             do {
-                guard try await router.spread(collection.descriptor) else { continue }
+                guard try await router.copier.shard(collection.descriptor) else { continue }
                 metadata["seconds"] = "\((clock.nanoseconds - began) / 1_000_000_000)"
                 platform.log(.notice, "a collection had outgrown its group and is spread now", metadata)
             } catch {
@@ -282,7 +283,7 @@ package final class NodeRuntime {
 
     /// - Returns: how long the longest failed attempt took; nil if none failed.
     private func rebuildIndexes() async -> UInt64? {
-        let outdated = replicas.groupsInOrder.filter(\.role.isLeader).flatMap(\.database.outdatedIndexes)
+        let outdated = replicas.groupsInOrder.filter(\.role.isLeader).flatMap(\.database.catalog.outdatedIndexes)
         var longestFailure: UInt64?
         // Each group of a sharded collection names it.
         var seen: Set<CollectionID> = []
@@ -290,7 +291,7 @@ package final class NodeRuntime {
             let began = clock.nanoseconds
             var metadata: Logger.Metadata = ["collection": "\(collection.namespace)"]
             do {
-                try await router.rebuild(indexes, of: collection)
+                try await router.indexes.rebuild(indexes, of: collection)
                 platform.log(.notice, "indexes were rebuilt by this build's rules", metadata)
             } catch {
                 longestFailure = max(longestFailure ?? 0, clock.nanoseconds - began)

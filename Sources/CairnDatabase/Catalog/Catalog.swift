@@ -1,14 +1,13 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 import CairnStorage
 
 /// A group's copies of the descriptors of its collections, kept in memory beside the system space that stores them.
 ///
 /// There are two of them on a leader: that of the applied state, which readers go by, and that of the tip, which writes
 /// go by. They are values, and sharing costs nothing until one changes.
-struct Catalog {
+package struct Catalog: Sendable {
     /// The group's own number: which chunks of a descriptor are its.
     let group: GroupID
     private(set) var collections: [CollectionID: CollectionState] = [:]
@@ -149,7 +148,7 @@ struct Catalog {
         case .recording(let scope): recordings[scope] = try value.map(Recording.init(decoding:))
         case .changeLosses: changeLosses = try ChangeLogLosses(decoding: value ?? [])
         case .hasPieces: hasPieces = value != nil
-        case .change, .session, .appliedTerm, .appliedConfiguration, .totalsTrust, .staged, .stagedPart, .piece,
+        case .change, .session, .appliedTerm, .appliedConfiguration, .obsolete, .staged, .stagedPart, .piece,
             .writeOrder:
             break
         case nil: throw DatabaseError(.corruption, "a key of the system space is not known: \(Array(key))")

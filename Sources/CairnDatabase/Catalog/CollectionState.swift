@@ -20,16 +20,19 @@ final class IndexState: Sendable {
     /// The version at which the group had every document in the index. A reader at an older version must not use it.
     let readySince: Version
     let use: IndexUse
-    let rules: Rules
+    /// True if this build has the rules that made the entries; see ``IndexDescriptor/rules``.
+    private let hasCurrentRules: Bool
     private let isSuccessor: Bool
 
-    /// How the rules that made the entries stand to this build; see ``IndexDescriptor/rules``.
-    enum Rules { case current, former, unknown }
-
     /// Whether writes keep it up to date.
-    var isMaintained: Bool { rules != .unknown && !flags.contains(.abandoned) }
+    var isMaintained: Bool { hasCurrentRules && !flags.contains(.abandoned) }
     /// Whether its entries mean what a query takes them for.
-    var servesQueries: Bool { isMaintained && !isSuccessor && (rules == .current || collation == nil) }
+    var servesQueries: Bool { isMaintained && !isSuccessor }
+    /// True for a unique index that records no rules though it needs some. No node can keep its values unique until it
+    /// is rebuilt.
+    fileprivate var holdsUpWrites: Bool {
+        !hasCurrentRules && isReady && descriptor.isUnique && descriptor.rules == nil
+    }
 
     var id: IndexID { descriptor.id }
     /// Whether it is the order in which a clustered collection has its documents: entries are the documents themselves.
@@ -46,17 +49,8 @@ final class IndexState: Sendable {
         use: IndexUse? = nil
     ) throws {
         self.descriptor = descriptor
-        var collation = try descriptor.collation.flatMap { try Collation.parse($0) }
-        if descriptor.rules == descriptor.wantedRules() {
-            rules = .current
-        } else if descriptor.rules == nil, !descriptor.hasDotInsideCharacter,
-            collation == nil || collation?.former != nil
-        {
-            rules = .former
-            collation = collation?.former
-        } else {
-            rules = .unknown
-        }
+        let collation = try descriptor.collation.flatMap { try Collation.parse($0) }
+        hasCurrentRules = descriptor.rules == descriptor.wantedRules()
         isSuccessor = descriptor.predecessor != nil
         // With bytes of its own: it may outlive this version of the collection's descriptor.
         var extractor = try IndexKeyExtractor(
@@ -65,7 +59,6 @@ final class IndexState: Sendable {
             collation: collation)
         extractor.condition = descriptor.partialFilter.map { StoredFilter($0.compacted(), collation: collation) }
         if let mistake = extractor.condition?.knownMistake { throw mistake }
-        extractor.hasFormerSparseKeys = rules == .former
         self.extractor = extractor
         paths = descriptor.key.map(\.name.string)
         routes = paths.map { $0.splitAtDots().map { BSONString($0) } }
@@ -87,7 +80,7 @@ final class IndexState: Sendable {
         routes = index.routes
         prefix = index.prefix
         use = index.use
-        rules = index.rules
+        hasCurrentRules = index.hasCurrentRules
         isSuccessor = index.isSuccessor
         self.flags = flags
         self.readySince = readySince ?? index.readySince
@@ -112,6 +105,8 @@ final class CollectionState: Sendable {
     /// Begins anew with each descriptor.
     let planCache: PlanCache
     let indexKeys: [Document]
+    /// True while statements that write have to wait for the rebuild of a unique index.
+    let awaitsRebuild: Bool
 
     var id: CollectionID { descriptor.id }
     var epoch: UInt64 { descriptor.epoch }
@@ -139,6 +134,7 @@ final class CollectionState: Sendable {
             if let old, old.descriptor == index { return IndexState(old, as: index, flags: flags, readySince: since) }
             return try IndexState(index, of: descriptor.id, flags: flags, readySince: since, use: old?.use)
         }
+        awaitsRebuild = indexes.contains(where: \.holdsUpWrites)
         clusteredIndex =
             descriptor.isClustered
             ? try IndexState(
@@ -158,6 +154,7 @@ final class CollectionState: Sendable {
         planCache = collection.planCache
         indexKeys = collection.indexKeys
         self.indexes = indexes
+        awaitsRebuild = indexes.contains(where: \.holdsUpWrites)
         self.owned = owned ?? collection.owned
     }
 

@@ -1,3 +1,4 @@
+import Algorithms
 import CairnBase
 import CairnProtocol
 import CairnStorage
@@ -134,11 +135,6 @@ struct CrowdedValues {
     }
 
     private func count(atOrBefore key: ArraySlice<UInt8>) -> Int {
-        var (low, high) = (0, values.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if ByteOrder.compare(values[middle].prefix, key) <= 0 { low = middle + 1 } else { high = middle }
-        }
-        return low
+        values.partitioningIndex { ByteOrder.compare($0.prefix, key) > 0 }
     }
 }

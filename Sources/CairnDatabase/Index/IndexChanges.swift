@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 import CairnStorage
 
 /// What a change of one document does to the index entries of its collection, worked out before anything is written.
@@ -190,9 +189,10 @@ extension IndexChanges {
         }
     }
 
-    /// - Throws: code 117 when an index that is not maintained is unique, until its successor can see to that.
+    /// - Throws: code 117 when an index that is not maintained is unique, until its successor can see to that. One that
+    ///   was never filled has promised nothing.
     private static func requireUniqueness(of index: IndexState, in collection: CollectionState) throws(QueryError) {
-        guard index.descriptor.isUnique, index.descriptor.predecessor == nil,
+        guard index.descriptor.isUnique, index.isReady, index.descriptor.predecessor == nil,
             !collection.indexes.contains(where: {
                 $0.descriptor.predecessor == index.id && $0.isReady && $0.isMaintained
             })

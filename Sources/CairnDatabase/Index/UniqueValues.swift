@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// Checks against the tip that the values which one document takes in unique indexes are free.
 struct UniqueValues {

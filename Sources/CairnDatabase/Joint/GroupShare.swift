@@ -10,7 +10,6 @@ public struct GroupShare: Sendable {
     let catalog: Catalog
     let options: GroupDatabaseOptions
     let damageMet: DamageMet
-    let totalsEra: UInt64?
     let unsettled: StagedTransactions.Unsettled
 }
 
@@ -25,14 +24,5 @@ final class DamageMet: Sendable {
             defer { error = nil }
             return error
         }
-    }
-}
-
-extension GroupDatabase {
-    /// What this replica has now.
-    public var share: GroupShare {
-        GroupShare(
-            group: group, engine: engine, catalog: catalog, options: options, damageMet: damageMet,
-            totalsEra: totalsTrust.era, unsettled: staged.unsettled)
     }
 }

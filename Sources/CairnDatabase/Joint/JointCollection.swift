@@ -7,8 +7,6 @@ struct JointCollection: Sendable {
     struct Part: Sendable {
         let engine: Engine
         let collection: CollectionState
-        /// See ``Query/totalsEra``.
-        let totalsEra: UInt64?
     }
 
     /// Those that have documents of it.
@@ -33,7 +31,7 @@ struct JointCollection: Sendable {
             // Its leader knows how to wait for them.
             guard !share.unsettled.concern(id, at: version) else { throw .staleEpoch(current: epoch) }
             if !collection.owned.isEmpty {
-                parts.append(Part(engine: share.engine, collection: collection, totalsEra: share.totalsEra))
+                parts.append(Part(engine: share.engine, collection: collection))
             } else if collection.descriptor.groups.contains(share.group) {
                 throw .staleEpoch(current: epoch)
             }

@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 import CairnStorage
 
 /// A `find` or `aggregate` over several groups, carried out as a whole on replicas that one node has of all of them.
@@ -26,7 +25,7 @@ public struct JointRead: Sendable {
             request: request, context: context, version: version)
         query.joint[request.collection] = own
         do {
-            let found = try GroupDatabase.joinedCollections(of: request) { (id, epoch) throws in
+            let found = try request.joinedCollections { (id, epoch) throws in
                 let joined = try JointCollection(id, epoch: epoch, in: shares, at: version)
                 query.joint[id] = joined
                 return joined.whole

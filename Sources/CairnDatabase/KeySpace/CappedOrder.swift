@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 
 /// Where a capped collection keeps the order of its documents, beside the documents themselves.
 ///

@@ -11,10 +11,9 @@ import CairnStorage
 /// mark    0xFFFFFFFF u32    ‖ 0xFFFB u16   → era u64 LE
 /// ```
 ///
-/// Builds from before there were totals change documents and leave the totals as they are, and while a cluster is
-/// brought up to date some nodes still run one. So whoever keeps totals says so in the first batch of its term (the
-/// mark). A term without a mark makes all totals void: the next leader that keeps them begins a new *era*, and those of
-/// another era are not looked at. See ``TotalsTrust``.
+/// Totals count only if their *era* is that of the mark, which a leader repeats in the first batch of its term. Builds
+/// of level 1 change documents and leave totals as they are, so a group that has not recorded a level may have wrong
+/// ones. Its leader voids them by beginning a new era.
 struct CollectionTotals: Equatable, Sendable {
     var documents: Int64 = 0
     var bytes: Int64 = 0
@@ -24,8 +23,19 @@ struct CollectionTotals: Equatable, Sendable {
     static func key(_ collection: CollectionID) -> [UInt8] { KeySpace.prefix(collection, index) }
 
     /// No collection has the largest number.
-    static var markOwner: CollectionID { CollectionID(.max) }
-    static let markKey = key(markOwner)
+    static let markKey = key(CollectionID(.max))
+
+    /// The era of the totals that are right in `view`; nil if none are.
+    static func era(in view: ReadView) throws -> UInt64? {
+        guard try view.get(SystemKey.level.bytes[...]) != nil else { return nil }
+        return try view.get(markKey[...]).flatMap(SystemKey.number)
+    }
+
+    /// The totals of a collection in `view`; nil if there are none of that era.
+    static func of(_ collection: CollectionID, in view: ReadView, era: UInt64?) throws -> Self? {
+        guard let era, let value = try view.get(key(collection)[...]) else { return nil }
+        return try Self(decoding: value, era: era)
+    }
 
     static func text(of key: ArraySlice<UInt8>, _ number: UInt16) -> String? {
         IndexID(number) == index ? "totals" : nil
@@ -64,45 +74,5 @@ struct CollectionTotals: Equatable, Sendable {
 
     static func - (left: Self, right: Self) -> Self {
         Self(documents: left.documents - right.documents, bytes: left.bytes - right.bytes)
-    }
-}
-
-/// Whether the totals in a tablet are right, as far as its replica has seen.
-///
-/// It is stored with the term of the last applied entry, by every build that keeps totals. A tablet that says otherwise
-/// has had entries applied by one that does not, which took no notice of terms without a mark.
-struct TotalsTrust: Equatable {
-    /// The era whose totals are right; nil when none are.
-    private(set) var era: UInt64?
-    /// The last term of which a batch was applied.
-    private var writtenTerm: UInt64 = 0
-
-    init() {}
-
-    /// - Parameter value: of ``SystemKey/totalsTrust``; nil when there is none.
-    init(decoding value: ArraySlice<UInt8>?, appliedTerm: UInt64) {
-        guard let value else { return }
-        var reader = ByteReader(value)
-        guard let term = try? reader.integer(UInt64.self), term == appliedTerm,
-            let writtenTerm = try? reader.integer(UInt64.self), let era = try? reader.integer(UInt64.self)
-        else { return }
-        self.writtenTerm = writtenTerm
-        self.era = era == 0 ? nil : era
-    }
-
-    func encoded(appliedTerm: UInt64) -> [UInt8] {
-        SystemKey.bytes(appliedTerm) + SystemKey.bytes(writtenTerm) + SystemKey.bytes(era ?? 0)
-    }
-
-    /// Takes in a batch that a leader wrote. Only the first of a term costs anything.
-    mutating func note(_ batch: WriteBatch, of term: UInt64) throws {
-        guard term != writtenTerm else { return }
-        writtenTerm = term
-        era = nil
-        batch.forEach { operation in
-            if case .put(let key, let value) = operation, key.elementsEqual(CollectionTotals.markKey) {
-                era = SystemKey.number(value)
-            }
-        }
     }
 }

@@ -18,4 +18,13 @@ extension Engine {
         let (from, to) = (KeySpace.prefix(collection, .records), KeySpace.end(of: last ?? collection))
         return (try? estimateTableBytes(from: from[...], to: to[...], mode: .cacheOnly)) ?? 0
     }
+
+    /// The sequence that the next document of a capped collection gets; nil when it is not in memory.
+    package func cappedNext(_ collection: CollectionID) -> UInt64? {
+        guard case .value(let value)? = try? getCached(CappedOrder.stateKey(collection)[...], at: nil) else {
+            return nil
+        }
+        guard let value else { return 1 }
+        return try? CappedOrder.State(decoding: value).next
+    }
 }

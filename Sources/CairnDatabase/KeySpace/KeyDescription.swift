@@ -46,7 +46,7 @@ public enum KeyDescription {
         case .ceiling: "system: version ceiling"
         case .appliedTerm: "system: term of the last applied entry"
         case .appliedConfiguration: "system: last applied configuration"
-        case .totalsTrust: "system: whether totals are right"
+        case .obsolete: "system: not in use"
         case .recording(let scope): "system: recording of \(scope)"
         case .changeLosses: "system: what the change log has lost"
         case .change(let position): "system: change at version \(position.version)"

@@ -12,7 +12,7 @@ import CairnStorage
 /// 0 u32 ‖ 5 u16                                      → version ceiling u64 LE
 /// 0 u32 ‖ 6 u16                                      → term of the last applied entry u64 LE
 /// 0 u32 ‖ 7 u16                                      → payload of the last applied configuration entry
-/// 0 u32 ‖ 8 u16                                      → whether totals are right (TotalsTrust)
+/// 0 u32 ‖ 8 u16                                      → written by builds of level 6, and not read
 /// 0 u32 ‖ 10 u16 ‖ scope                             → that its changes are recorded (Recording)
 /// 0 u32 ‖ 11 u16                                     → what the change log has lost (ChangeLogLosses)
 /// 0 u32 ‖ 12 u16 ‖ position                          → a change of a document (ChangeRecord)
@@ -34,7 +34,7 @@ enum SystemKey: Equatable {
     case ceiling
     case appliedTerm
     case appliedConfiguration
-    case totalsTrust
+    case obsolete
     case recording(WatchScope)
     case changeLosses
     case change(ChangePosition)
@@ -53,7 +53,7 @@ enum SystemKey: Equatable {
         case ceiling = 5
         case appliedTerm = 6
         case appliedConfiguration = 7
-        case totalsTrust = 8
+        case obsolete = 8
         case recording = 10
         case changeLosses = 11
         case change = 12
@@ -88,7 +88,7 @@ enum SystemKey: Equatable {
         case .ceiling: return key(.ceiling)
         case .appliedTerm: return key(.appliedTerm)
         case .appliedConfiguration: return key(.appliedConfiguration)
-        case .totalsTrust: return key(.totalsTrust)
+        case .obsolete: return key(.obsolete)
         case .recording(let scope): return key(.recording) + scope.name
         case .changeLosses: return key(.changeLosses)
         case .change(let position): return ChangeLog.key(position)
@@ -130,7 +130,7 @@ enum SystemKey: Equatable {
         case (.ceiling, 0): self = .ceiling
         case (.appliedTerm, 0): self = .appliedTerm
         case (.appliedConfiguration, 0): self = .appliedConfiguration
-        case (.totalsTrust, 0): self = .totalsTrust
+        case (.obsolete, 0): self = .obsolete
         case (.recording, _): self = .recording(WatchScope(name: Array(key.dropFirst(KeySpace.prefixBytes))))
         case (.changeLosses, 0): self = .changeLosses
         case (.change, _):

@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 import CairnStorage
 
 // Reads see the applied state, at the version that it has when they begin or at one that the request names.
@@ -10,12 +9,12 @@ extension GroupDatabase {
     ///   - mode: with `cacheOnly`, what memory cannot answer soon is deferred.
     func read(
         _ request: GroupRequest, _ context: EvaluationContext, _ mode: ReadMode,
-        _ course: inout Course
+        _ retry: inout RequestRetryState
     ) throws -> Evaluation {
         switch request.operation {
         case .getMore: return try getMore(request, context, mode)
         case .killCursors: return answer(killCursors(request))
-        case .closeVersion: return try closeVersion(request, context)
+        case .closeVersion: return try requireTerm().closeVersion(request, context)
         case .stagedHorizon:
             return answer(
                 AppliedState.reply(
@@ -24,7 +23,9 @@ extension GroupDatabase {
         case .keepSnapshots:
             snapshotLeases.renew(SnapshotsBody(request.body).versions, in: engine, now: context.monotonicMilliseconds)
             return answer(GroupReply())
-        case .keepTransactions: return answer(keepTransactions(request, context))
+        case .keepTransactions:
+            transactions?.keepAlive(KeepBody(request.body).ids, context)
+            return answer(GroupReply())
         case .events: return try events(request, context, mode)
         case .pastEvents: return try pastEvents(request, mode)
         case .members: throw QueryError(.illegalOperation, "the database does not know who its replicas are")
@@ -43,16 +44,16 @@ extension GroupDatabase {
         var version: Version?
         var overlay: Overlay?
         if let mark = request.transaction {
-            if let wait = try beginRead(request, in: mark, of: collection, context, &course, overlay: &overlay) {
+            if let wait = try beginRead(request, in: mark, of: collection, context, &retry, overlay: &overlay) {
                 return wait
             }
-            version = course.version
+            version = retry.version
         } else if request.readVersion != nil || staged.hasPending {
-            if let wait = try settleVersion(of: request, context, &course) { return wait }
-            version = request.readVersion ?? course.version
+            if let wait = try settleVersion(of: request, context, &retry) { return wait }
+            version = request.readVersion ?? retry.version
         }
         if request.operation == .find, overlay == nil,
-            let reply = try findByID(request, collection, version, context, mode)
+            let reply = try pointReads.find(request, in: collection, of: engine, at: version, context, mode)
         {
             return answer(reply)
         }
@@ -61,12 +62,15 @@ extension GroupDatabase {
             context: context, version: version)
         query.overlay = overlay
         // Totals change with the entry that finishes a transaction, which is later than its writes.
-        if overlay == nil, version ?? .max >= staged.lastFinished { query.totalsEra = totalsTrust.era }
-        if version == nil, request.operation == .count {
+        query.usesTotals = overlay == nil && version ?? .max >= staged.lastFinished
+        if overlay == nil, version ?? .max >= engine.lastVersion, request.operation == .count {
             query.recount = evaluator?.beginRecount(of: collection.id)
         }
         if request.operation == .aggregate || request.operation == .explain {
-            guard let joined = try joinedCollections(request) else { return awaitingProposals }
+            let joined = try request.joinedCollections { (id, epoch) throws in
+                try collectionForReading(GroupRequest(.aggregate, collection: id, epoch: epoch))
+            }
+            guard let joined else { return awaitingProposals }
             query.joined = joined
         }
         if version == nil, ReadBody(request.body).wantsSettledVersion {
@@ -87,86 +91,6 @@ extension GroupDatabase {
 
     private func answer(_ reply: GroupReply) -> Evaluation {
         Evaluation(.answer(.reply(reply)))
-    }
-
-    /// Chooses the version of a read that names none and cannot take the newest; `course.version` is that then.
-    ///
-    /// - Returns: what the read has to wait for until its version is final.
-    private func settleVersion(
-        of request: GroupRequest, _ context: EvaluationContext, _ course: inout Course
-    ) throws -> Evaluation? {
-        if let wanted = request.readVersion { return try waitUntilFinal(wanted, for: request, context) }
-        guard request.operation != .statistics else { return nil }
-        if let wait = waitForAcknowledged(request, &course) { return wait }
-        if course.version == nil, blocker(of: request, through: .max) == nil { return nil }
-        // Those that were staged meanwhile may commit below the newest version. Later ones cannot, so this ends.
-        let version = course.version ?? engine.lastVersion
-        course.version = version
-        return try waitUntilFinal(version, for: request, context)
-    }
-
-    /// Sees to it that what a request reads at `version` never changes any more.
-    ///
-    /// - Returns: the wait, when the promise for the version has to get into the log first, writes at or below it are
-    ///   still under way, or a staged transaction may commit there.
-    func waitUntilFinal(
-        _ version: Version, for request: GroupRequest, _ context: EvaluationContext
-    ) throws -> Evaluation? {
-        if let evaluator {
-            guard evaluator.clock.observe(version, nowMilliseconds: context.nowMilliseconds) else {
-                throw QueryError(
-                    .badValue,
-                    "read version \(version) is too far in the future: a node's clock is, or was, more than a minute ahead"
-                )
-            }
-            let position = try evaluator.promise(version, context)
-            guard position == 0 else { return Evaluation(.again, restsOn: position) }
-        } else if version > engine.lastVersion {
-            // A follower promises nothing, but what it has applied is final.
-            throw GroupFailure.unavailable("version \(version) is not applied on this replica")
-        }
-        return blocker(of: request, through: version).map(blocked(by:))
-    }
-
-    /// The shortest way: nothing but `{_id: value}`. Nil when the request is anything else, or the mode does not allow an
-    /// answer.
-    private func findByID(
-        _ request: GroupRequest, _ collection: CollectionState, _ version: Version?, _ context: EvaluationContext,
-        _ mode: ReadMode
-    ) throws -> GroupReply? {
-        // Most others are told from it by this alone.
-        guard let filter = ReadBody(request.body).filter, let id = KeySpace.soleID(in: filter) else { return nil }
-        var isCollated = collection.collation != nil
-        // A router that has seen what kind of question it is sends the filter alone.
-        if request.body.count > 1 {
-            let arguments = try FindArguments(request.body)
-            guard arguments.sort == nil, arguments.projection == nil, arguments.skip == 0, arguments.hint == nil,
-                arguments.batchSize != 0, ReadBody(request.body).tail == nil, !arguments.returnsKey,
-                !arguments.showsRecordID, arguments.filter == filter
-            else { return nil }
-            isCollated = arguments.collation(in: collection) != nil
-        }
-        // Under a collation a string means all that are equal to it.
-        guard id.asString == nil || !isCollated else { return nil }
-        let slot = collection.makeRecordKey(id: id, in: &keyScratch)
-        let body = bodyOfPointRead(at: version ?? engine.lastVersion)
-        guard collection.owned.contains(slot) else { return GroupReply(body: body) }
-        let bytes: ArraySlice<UInt8>?
-        if mode == .any {
-            bytes = try engine.get(keyScratch[...], at: version)
-        } else {
-            guard case .value(let found) = try engine.getCached(keyScratch[...], at: version) else { return nil }
-            bytes = found
-        }
-        collection.idUse.note(now: context.nowMilliseconds)
-        return GroupReply(body: body, documents: bytes.map { [Document(trusted: $0)] } ?? [])
-    }
-
-    private func bodyOfPointRead(at version: Version) -> Document {
-        if let last = lastPointRead, last.version == version { return last.body }
-        let body = CursorReply(cursor: 0, version: version).document
-        lastPointRead = (version, body)
-        return body
     }
 
     /// Turns what a query found into its answer, and takes its cursor in.

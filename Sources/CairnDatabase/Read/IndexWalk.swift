@@ -1,4 +1,3 @@
-import CairnQuery
 import CairnStorage
 
 /// The entries of an index that lie within some bounds, one after the other.

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 
 /// The stretch of an index that `min` and `max` of a find leave: from one key on, and up to, without it, another.
 struct KeyWindow {

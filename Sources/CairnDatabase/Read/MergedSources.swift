@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 import CairnStorage
 
 /// What one group has of a collection that is read.

@@ -27,23 +27,17 @@ extension Query {
 
     /// How much the group has of the collection, if that was noted with each change.
     func totals(in view: ReadView) throws -> CollectionTotals? {
-        guard let parts = joint[collection.id]?.parts else {
-            return try Self.totals(of: collection.id, in: view, era: totalsEra)
+        func stored(in view: ReadView) throws -> CollectionTotals? {
+            try CollectionTotals.of(collection.id, in: view, era: CollectionTotals.era(in: view))
         }
+        guard let parts = joint[collection.id]?.parts else { return usesTotals ? try stored(in: view) : nil }
         var sum = CollectionTotals()
         for part in parts {
             let view = ReadView(engine: part.engine, version: view.version, limit: view.limit)
-            guard let totals = try Self.totals(of: collection.id, in: view, era: part.totalsEra) else { return nil }
+            guard let totals = try stored(in: view) else { return nil }
             sum = sum + totals
         }
         return sum
-    }
-
-    private static func totals(
-        of collection: CollectionID, in view: ReadView, era: UInt64?
-    ) throws -> CollectionTotals? {
-        guard let era, let value = try view.get(CollectionTotals.key(collection)[...]) else { return nil }
-        return try CollectionTotals(decoding: value, era: era)
     }
 
     /// What the leader is to remember, if the documents were counted for that.

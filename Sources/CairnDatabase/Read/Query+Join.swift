@@ -92,23 +92,16 @@ struct JoinedCollections: Sendable {
     }
 }
 
-extension GroupDatabase {
-    /// The collections that a request names beside its own.
+extension GroupRequest {
+    /// The collections that the request names beside its own.
     ///
-    /// - Returns: nil when applied state is about to have one of them; see ``collectionForReading(_:)``.
-    func joinedCollections(_ request: GroupRequest) throws -> [String: CollectionState]? {
-        try Self.joinedCollections(of: request) { (id, epoch) throws in
-            try collectionForReading(GroupRequest(.aggregate, collection: id, epoch: epoch))
-        }
-    }
-
     /// - Parameter find: gives the collection of that number, as the epoch has it.
     /// - Returns: nil when `find` does.
-    static func joinedCollections(
-        of request: GroupRequest, find: (CollectionID, _ epoch: UInt64) throws -> CollectionState?
+    func joinedCollections(
+        find: (CollectionID, _ epoch: UInt64) throws -> CollectionState?
     ) throws -> [String: CollectionState]? {
         var collections: [String: CollectionState] = [:]
-        for joined in try ReadBody(request.body).joined() {
+        for joined in try ReadBody(body).joined() {
             guard let found = try find(joined.id, joined.epoch) else { return nil }
             collections[joined.name] = found
         }

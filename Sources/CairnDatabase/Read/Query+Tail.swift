@@ -87,14 +87,3 @@ extension Query {
         return (max(0, records - Int64(found.count)), extra)
     }
 }
-
-extension GroupDatabase {
-    /// The sequence that the next document of a capped collection gets; nil when it is not in memory.
-    package func cappedNext(_ collection: CollectionID) -> UInt64? {
-        guard case .value(let value)? = try? engine.getCached(CappedOrder.stateKey(collection)[...], at: nil) else {
-            return nil
-        }
-        guard let value else { return 1 }
-        return try? CappedOrder.State(decoding: value).next
-    }
-}

@@ -21,8 +21,8 @@ struct Query: Sendable {
     /// What its transaction has written over that.
     var overlay: Overlay?
 
-    /// The era of the totals that are right in the group's tablet; nil when none are.
-    var totalsEra: UInt64?
+    /// True if the stored totals are those of the documents that it sees.
+    var usesTotals = false
     /// Where all documents are to be counted, because nobody knows how many there are.
     var recount: TotalsLedger.Recount?
 

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 import CairnStorage
 
 // What led to a document, for those who want to see it (`returnKey`, `showRecordId`).

@@ -75,6 +75,12 @@ extension ChangeLogLosses {
 }
 
 extension Catalog {
+    /// How many scopes are recorded.
+    package var recordingCount: Int { recordings.count }
+
+    /// Whether anything was ever recorded here.
+    package var hasChangeLog: Bool { !recordings.isEmpty || changeLosses.ended != .zero }
+
     /// After which version all changes in a scope were recorded; nil when they are not.
     func recordedSince(_ scope: WatchScope) -> Version? { scope.withWider.compactMap { recordings[$0]?.since }.min() }
 

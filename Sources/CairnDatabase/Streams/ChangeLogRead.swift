@@ -130,6 +130,27 @@ struct ChangeLogRead: Sendable {
     }
 }
 
+extension ChangeLogRead.Subject {
+    /// - Throws: when what changed before the scope was recorded cannot be worked out any more.
+    init(history asked: BackfillBody, in catalog: Catalog) throws {
+        guard asked.since >= catalog.changeLosses.ended, catalog.recordings[asked.scope] != nil else {
+            throw QueryError.unrecorded(asked.scope, "its recording had ended")
+        }
+        var collections: [(collection: CollectionState, recordedSince: Version)] = []
+        for collection in catalog.collections.values where catalog.isWatchable(collection) {
+            let scope = collection.descriptor.scope
+            guard scope.withWider.contains(asked.scope), let since = catalog.recordedSince(scope), since > asked.since
+            else { continue }
+            let named = collection.descriptor.readableSince
+            guard named <= asked.since else {
+                throw QueryError.unrecorded(asked.scope, "\(scope) was renamed or replaced since")
+            }
+            collections.append((collection, since))
+        }
+        self = .history(asked, collections.sorted { $0.collection.id < $1.collection.id })
+    }
+}
+
 /// Tells the records in some scopes from the others.
 private struct ScopeFilter {
     private let scopes: Set<WatchScope>?

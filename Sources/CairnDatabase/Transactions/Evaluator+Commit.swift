@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 import CairnStorage
 
 // A small transaction in one group commits as any write does: its writes go into the open batch.

@@ -1,7 +1,7 @@
+import CairnBSON
 import CairnBase
 import CairnDefects
 import CairnProtocol
-import CairnQuery
 import CairnStorage
 
 // Of two transactions that write one document the first wins, and the other hears so at once. Nobody who holds a lock

@@ -1,3 +1,4 @@
+import Algorithms
 import CairnBase
 import CairnProtocol
 import CairnStorage
@@ -141,13 +142,11 @@ final class OpenTransaction {
 
         private mutating func insert(_ cursor: TipTable.Cursor, _ age: Int) {
             guard let entry = cursor.entry else { return }
-            var (low, high) = (0, heads.count)
-            while low < high {
-                let middle = (low + high) / 2
-                let order = ByteOrder.compare(heads[middle].entry.key, entry.key[...])
-                if order > 0 || order == 0 && heads[middle].age > age { low = middle + 1 } else { high = middle }
+            let place = heads.partitioningIndex {
+                let order = ByteOrder.compare($0.entry.key, entry.key[...])
+                return order < 0 || order == 0 && $0.age <= age
             }
-            heads.insert((entry, cursor, age), at: low)
+            heads.insert((entry, cursor, age), at: place)
         }
     }
 }

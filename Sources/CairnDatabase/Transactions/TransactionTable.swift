@@ -6,11 +6,12 @@ import CairnStorage
 ///
 /// - Invariant: a transaction is here for as long as applied state has it staged, so that its locks hold until its
 ///   writes can be read.
-final class TransactionTable {
+package final class TransactionTable {
     let staged: StagedTransactions
     /// No change before this term is newer.
     let termBegan: Version
     private let engine: Engine
+    private let options: GroupDatabaseOptions
     private let largeTables: LargeTables
     private(set) var all: [SessionStamp: OpenTransaction] = [:]
     var locks = Locks()
@@ -22,7 +23,7 @@ final class TransactionTable {
     /// Collections whose descriptor waits to be changed: until when nothing more is staged in them.
     var fences: [CollectionID: UInt64] = [:]
     /// Those that have ended since somebody last asked.
-    var ended: [SessionStamp] = []
+    private var ended: [SessionStamp] = []
 
     /// By session, the highest number that may not be opened any more. A late request would else hold locks for a
     /// minute, or go on without the writes of an aborted one.
@@ -33,7 +34,11 @@ final class TransactionTable {
     private static let closedMax = 50_000
     private var lastWorkspace: UInt64
 
-    init(over engine: Engine, inheriting staged: StagedTransactions, seed: UInt64, largeTables: LargeTables) {
+    init(
+        over engine: Engine, inheriting staged: StagedTransactions, options: GroupDatabaseOptions, seed: UInt64,
+        largeTables: LargeTables
+    ) {
+        self.options = options
         self.largeTables = largeTables
         self.engine = engine
         self.staged = staged
@@ -109,10 +114,66 @@ final class TransactionTable {
 
     func removeAll() { for transaction in all.values { remove(transaction) } }
 
+    // MARK: - Upkeep
+
+    /// The router of a staged transaction has finished it by then, unless it is gone.
+    private static let stagedPatienceMilliseconds: UInt64 = 1_000
+
+    package var hasOpen: Bool { all.values.contains(where: \.isOpen) }
+
+    /// Whether ``takeEnded()`` has any.
+    package var hasEnded: Bool { !ended.isEmpty }
+
+    /// The transactions that have let go of their locks since the last call.
+    package func takeEnded() -> [SessionStamp] { exchange(&ended, with: []) }
+
+    /// Notes that the router of these transactions is still there.
+    func keepAlive(_ ids: [SessionStamp], _ context: EvaluationContext) {
+        for id in ids { all[id]?.heardAt = context.monotonicMilliseconds }
+    }
+
+    /// Aborts the transactions that have been open for too long, or whose router is gone. Call it every second or so.
+    package func expire(_ context: EvaluationContext) {
+        let now = context.monotonicMilliseconds
+        let (lifetime, silence) = (options.transactionMillisecondsMax, options.routerSilenceMillisecondsMax)
+        for old in those(where: { $0.isOpen && min($0.since + lifetime, $0.heardAt + silence) < now }) { close(old.id) }
+        fences = fences.filter { $0.value > now }
+    }
+
+    /// The staged transactions that their routers have left unfinished, and the groups that may ask for finished ones.
+    package func recovery(_ context: EvaluationContext) -> TransactionRecovery {
+        let now = context.monotonicMilliseconds
+        let overdue = those { !$0.isOpen && ($0.isInherited || $0.since + Self.stagedPatienceMilliseconds < now) }
+        return TransactionRecovery(
+            overdue: overdue.map { ($0.id, $0.record?.participants ?? []) },
+            participants: Set(staged.finished.values.lazy.flatMap(\.participants)).sorted())
+    }
+
+    /// - Parameter catalog: names the collections.
+    package func statuses(in catalog: Catalog, _ context: EvaluationContext) -> [TransactionStatus] {
+        those { _ in true }.map {
+            TransactionStatus(
+                id: $0.id, isStaged: !$0.isOpen, locks: $0.lockCount, byteCount: $0.byteCount,
+                milliseconds: $0.isInherited ? nil : context.monotonicMilliseconds - $0.since,
+                namespaces: $0.collections.compactMap { catalog[$0]?.descriptor.namespace }.sorted())
+        }
+    }
+
     /// Traps unless the invariant holds, and every lock has its one holder. O(locks).
     func checkInvariants() {
         precondition(staged.pending.keys.allSatisfy { all[$0]?.isOpen == false }, "a staged transaction has no locks")
         locks.checkInvariants(of: all)
         precondition(byteCount == all.values.reduce(0) { $0 + $1.byteCount }, "\(byteCount) bytes are miscounted")
     }
+}
+
+/// One transaction as a leader holds it.
+public struct TransactionStatus: Sendable {
+    public let id: SessionStamp
+    public let isStaged: Bool
+    public let locks: Int
+    public let byteCount: Int
+    /// Since it was opened or staged; nil when a former leader did that.
+    public let milliseconds: UInt64?
+    public let namespaces: [String]
 }

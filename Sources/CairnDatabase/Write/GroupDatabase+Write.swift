@@ -1,12 +1,12 @@
+import CairnBSON
 import CairnProtocol
-import CairnQuery
 import CairnStorage
 
 // The way of a write request into a `WriteOperation`, and of what that needs back to the host.
 extension GroupDatabase {
     func write(
         _ request: GroupRequest, _ context: EvaluationContext, _ mode: ReadMode, _ prepared: PreparedWrite?,
-        _ slice: WriteSlice?, _ course: inout Course
+        _ slice: WriteSlice?, _ retry: inout RequestRetryState
     ) throws -> Evaluation {
         guard let evaluator else { return Evaluation(.answer(.failure(.notLeader(hint: nil)))) }
         _ = evaluator.clock.observe(request.time, nowMilliseconds: context.nowMilliseconds)
@@ -14,7 +14,7 @@ extension GroupDatabase {
         var collection: CollectionState?
         if let mark = request.transaction, request.operation.isStatement {
             guard let applied = try collectionForTransaction(request, evaluator) else { return awaitingProposals }
-            switch try enter(mark, request, applied, evaluator, context, &course) {
+            switch try enter(mark, request, applied, evaluator, context, &retry) {
             case .waits(let wait): return wait
             case .open(let open): (transaction, collection) = (open, applied)
             }
@@ -28,7 +28,7 @@ extension GroupDatabase {
             if let prepared, let shipment = prepared.shipment, try evaluator.sendPieces(of: shipment, context) {
                 return Evaluation(.unfinished(prepared), wrote: true)
             }
-            if staged.hasPending, let wait = waitForAcknowledged(request, &course) { return wait }
+            if staged.hasPending, let wait = waitForAcknowledged(request, &retry) { return wait }
             if request.operation == .promiseReadVersion { return try evaluator.promiseReadVersion(request, context) }
         }
         var write = WriteOperation(
@@ -37,7 +37,7 @@ extension GroupDatabase {
         switch try evaluator.transactions.writing(in: transaction, { try write.evaluate(request, on: collection) }) {
         case .ready(let reply):
             return Evaluation(.answer(.reply(reply)), restsOn: write.restsOn, wrote: write.hasLogged)
-        case .needs(let need): return try provide(need, for: write, request, &course)
+        case .needs(let need): return try provide(need, for: write, request, &retry)
         }
     }
 
@@ -55,7 +55,7 @@ extension GroupDatabase {
 
     /// Tells the host what to do for a write that cannot go on.
     private func provide(
-        _ need: WriteNeed, for write: WriteOperation, _ request: GroupRequest, _ course: inout Course
+        _ need: WriteNeed, for write: WriteOperation, _ request: GroupRequest, _ retry: inout RequestRetryState
     ) throws -> Evaluation {
         let progress = write.progress(needing: need)
         switch need {
@@ -75,7 +75,7 @@ extension GroupDatabase {
         case .blocked(let holder): return blocked(by: holder)
         case .conflict(let holder):
             guard let transaction = write.transaction else { preconditionFailure("only transactions have conflicts") }
-            return try resolveConflict(of: transaction, request, with: holder, write.term, write.context, &course)
+            return try resolveConflict(of: transaction, request, with: holder, write.term, write.context, &retry)
         }
     }
 
@@ -93,5 +93,21 @@ extension GroupDatabase {
             recent: hasLongSearch && transaction == nil ? term.recent : nil, options: options, purpose: purpose,
             known: known)
         return Evaluation(.deferred(DeferredRead(.preparation(preparation), isLong: purpose.isLong)))
+    }
+
+    // MARK: - Shipments
+
+    /// To be called for a write that is evaluated no more.
+    package func endShipment(of write: PreparedWrite?) {
+        if let shipment = write?.shipment, evaluator?.shipping?.shipment === shipment { evaluator?.shipping = nil }
+    }
+
+    /// Whether this replica leads, and has pieces of a write that failed, or of a former leader's.
+    package var hasOrphanedPieces: Bool { evaluator.map { $0.catalog.hasPieces && $0.shipping == nil } ?? false }
+
+    /// Puts the deletion of those into the open proposal.
+    package func discardOrphanedPieces() {
+        // Only a value that does not decode could fail.
+        if hasOrphanedPieces { try? evaluator?.discardPieces() }
     }
 }

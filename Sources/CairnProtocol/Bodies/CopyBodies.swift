@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnBase
-import CairnQuery
 
 /// What one request of a collection's copy is about; see ``GroupOperation/changes`` and ``GroupOperation/adopt``.
 public enum CopyShare: String, Sendable {

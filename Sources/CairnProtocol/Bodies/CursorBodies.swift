@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnBase
-import CairnQuery
 
 /// What comes with a batch of `find`, `aggregate` or `getMore`.
 package struct CursorReply: OperationBody {

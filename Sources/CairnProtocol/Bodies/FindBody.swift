@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 
 /// What `find`, `count` and `distinct` ask of a group. Filters, sorts and projections are MongoDB's.
 ///

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnBase
-import CairnQuery
 
 /// The body of one operation's request or reply, with a property for each of its fields.
 ///

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 
 /// What the body of any read may have, for code that does not care which read it is.
 package struct ReadBody: OperationBody {

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnBase
-import CairnQuery
 
 /// Has a group record what changes in some scopes, or go on with that.
 package struct RecordBody: OperationBody {

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnBase
-import CairnQuery
 
 /// Asks a group never to commit at or below a version any more.
 package struct PromiseBody: OperationBody {

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 
 /// What a write asks of all its statements. That of `findAndModify` is the client's command.
 package struct WriteBody: OperationBody {

@@ -1,3 +1,4 @@
+import Algorithms
 import CairnBSON
 import CairnBase
 
@@ -99,14 +100,9 @@ public struct CollectionDescriptor: Hashable, Sendable {
 
     /// The group that owns `slot`, by binary search.
     public func group(owning slot: UInt16) -> GroupID? {
-        var low = 0
-        var high = chunks.count
-        while low < high {
-            let middle = (low + high) / 2
-            if chunks[middle].slots.upper <= Int(slot) { low = middle + 1 } else { high = middle }
-        }
-        guard low < chunks.count, chunks[low].slots.contains(slot) else { return nil }
-        return chunks[low].group
+        let first = chunks.partitioningIndex { $0.slots.upper > Int(slot) }
+        guard first < chunks.count, chunks[first].slots.contains(slot) else { return nil }
+        return chunks[first].group
     }
 
     /// The groups that own any slot, in order and without repetition.

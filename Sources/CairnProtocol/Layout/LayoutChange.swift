@@ -1,5 +1,5 @@
+import CairnBSON
 import CairnBase
-public import CairnQuery
 
 /// What can be done to the nodes of a cluster. Each is a step from one layout to the next, which the meta group
 /// decides.

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnBase
-import CairnQuery
 
 /// What a group answers when it did what was asked (errors of single statements included).
 public struct GroupReply: Sendable {

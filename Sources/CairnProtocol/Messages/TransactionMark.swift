@@ -46,7 +46,7 @@ public final class TransactionMark: Sendable {
 }
 
 /// What a group's leader needs a router for.
-public struct TransactionErrands: Sendable {
+public struct TransactionRecovery: Sendable {
     /// Staged transactions that nobody finishes.
     public let overdue: [(id: SessionStamp, participants: [GroupID])]
     /// The participants of finished ones, which say when those may be forgotten.

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 
 /// What a change stream watches, and what groups record for it: the cluster, a database or a collection, by name.
 package struct WatchScope: Hashable, Sendable, CustomStringConvertible {

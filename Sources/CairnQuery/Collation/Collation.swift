@@ -11,7 +11,6 @@ public struct Collation: Hashable, Sendable {
 
     private var options: Collator.Options { collator.rules }
     private let collator: Collator
-    private var hasFormerKeys = false
 
     /// Reads a `collation` document.
     ///
@@ -65,12 +64,6 @@ public struct Collation: Hashable, Sendable {
         return Collation(collator: collator)
     }
 
-    /// The same with the keys of indexes that record no rules; nil where the builds that made those refused it.
-    public var former: Collation? {
-        guard FormerCollationKey.supports(options, of: collator.locale) else { return nil }
-        return Collation(collator: collator, hasFormerKeys: true)
-    }
-
     private static func flag(_ element: Document.Element) throws(QueryError) -> Bool {
         guard case .bool(let flag) = element.value else {
             throw QueryError(
@@ -109,9 +102,7 @@ public struct Collation: Hashable, Sendable {
     }
 
     /// Two collations compare alike whichever of the locales with the same rules they name.
-    public static func == (left: Collation, right: Collation) -> Bool {
-        left.hasFormerKeys == right.hasFormerKeys && left.collator.rules == right.collator.rules
-    }
+    public static func == (left: Collation, right: Collation) -> Bool { left.collator.rules == right.collator.rules }
 
     public func hash(into hasher: inout Hasher) { hasher.combine(collator.rules) }
 
@@ -152,11 +143,7 @@ public struct Collation: Hashable, Sendable {
     }
 
     /// The bytes by which a string is compared, as the bytes of another string.
-    public func key(of text: BSONString) -> BSONString {
-        guard hasFormerKeys else { return BSONString(utf8: collator.key(of: text.utf8)[...]) }
-        var key = FormerCollationKey(options)
-        return BSONString(utf8: key.bytes(of: text.utf8)[...])
-    }
+    public func key(of text: BSONString) -> BSONString { BSONString(utf8: collator.key(of: text.utf8)[...]) }
 }
 
 extension Value {

@@ -1,3 +1,5 @@
+import CairnBSON
+
 /// By which codes MongoDB says what is wrong with the document of an operator's arguments. Each operator has its own.
 struct ArgumentCodes: Sendable {
     let notObject: ErrorCode

@@ -50,7 +50,7 @@ enum DateUnit: String, Sendable {
         time.year = Int(CivilTime.floored(Int64(total), by: 12))
         time.month = total - time.year * 12 + 1
         guard abs(time.year) < 290_000_000 else { throw QueryError(ErrorCode(5_166_406), "date overflow") }
-        time.day = min(time.day, CivilTime.daysIn(month: time.month, year: time.year))
+        time.day = min(time.day, CivilDate.daysIn(month: time.month, year: time.year))
         return zone.utc(time.milliseconds)
     }
 

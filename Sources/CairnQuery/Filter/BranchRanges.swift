@@ -1,3 +1,4 @@
+import Algorithms
 import CairnBSON
 
 /// Branches of a long `$or` that ask for a stretch of values at one path, in the order in which the stretches begin.
@@ -101,11 +102,6 @@ struct BranchRanges: Sendable {
 
     /// The place of the first branch whose stretch begins behind the value.
     private func firstBranch(behind value: Value) -> Int {
-        var (low, high) = (0, branches.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if Value.compare(branches[middle].lower, value) > 0 { high = middle } else { low = middle + 1 }
-        }
-        return low
+        branches.partitioningIndex { Value.compare($0.lower, value) > 0 }
     }
 }

@@ -1,3 +1,4 @@
+import Algorithms
 import CairnBSON
 
 /// The operands of `$in`: values by hash once there are many, and patterns.
@@ -77,14 +78,8 @@ struct InSet: Sendable {
     }
 
     private func search(_ value: Value) -> Bool {
-        var (lower, upper) = (0, values.count)
-        while lower < upper {
-            let middle = (lower + upper) / 2
-            let order = Value.compare(values[middle], value)
-            if order == 0 { return true }
-            if order < 0 { lower = middle + 1 } else { upper = middle }
-        }
-        return false
+        let first = values.partitioningIndex { Value.compare($0, value) >= 0 }
+        return first < values.count && Value.compare(values[first], value) == 0
     }
 
     /// Where the value is, or the free slot where it would be.

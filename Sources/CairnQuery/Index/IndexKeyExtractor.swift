@@ -25,10 +25,6 @@ public struct IndexKeyExtractor: Sendable {
     /// How strings are ordered; nil for by their bytes.
     public let collation: Collation?
 
-    /// Whether a sparse index has a key where a path leads through an array to nothing, as those have that record no
-    /// rules.
-    public var hasFormerSparseKeys = false
-
     /// The most fields of one index.
     static let fieldsMax = 32
 
@@ -250,7 +246,7 @@ public struct IndexKeyExtractor: Sendable {
                         ErrorCode(16766),
                         "hashed indexes do not currently support array values. Found array at path: \(path)")
                 }
-                var spread = ArraySpread(paths: paths, skipsMissing: isSparse && !hasFormerSparseKeys)
+                var spread = ArraySpread(paths: paths, skipsMissing: isSparse)
                 try spread.run(document)
                 return isSparse && !spread.foundAny || spread.keys.isEmpty
                     ? .none : .spread(spread.keys, isMultikey: spread.isMultikey)

@@ -1,4 +1,5 @@
 internal import CPCRE2
+import CairnBSON
 import Synchronization
 
 /// A pattern as PCRE2 has compiled it, run within the steps, time and memory of the query at hand.

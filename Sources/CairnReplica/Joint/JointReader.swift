@@ -1,7 +1,6 @@
 import CairnBase
 import CairnDatabase
 import CairnProtocol
-import CairnQuery
 import CairnReplication
 import CairnScheduling
 import CairnStorage

@@ -1,3 +1,4 @@
+import Algorithms
 import CairnBase
 import CairnRaft
 import DequeModule
@@ -76,13 +77,7 @@ public final class GroupLog: RaftLogStorage {
         if index == base.index { return base.term }
         guard index > base.index, index <= lastIndex, let newest = terms.last else { return nil }
         if index >= newest.first { return newest.term }
-        var low = 0
-        var high = terms.count - 1
-        while low < high {
-            let middle = (low + high + 1) / 2
-            if terms[middle].first <= index { low = middle } else { high = middle - 1 }
-        }
-        return terms[low].term
+        return terms[terms.dropFirst().partitioningIndex { $0.first > index } - 1].term
     }
 
     public func entries(from: LogIndex, through: LogIndex, maxBytes: Int) throws(RaftLogError) -> [Entry] {

@@ -1,3 +1,4 @@
+import Algorithms
 import CairnBase
 import CairnFiles
 import CairnRaft
@@ -148,13 +149,7 @@ final class SnapshotSender {
 
     /// The last file that begins at or before `position` and is not empty there.
     private func fileIndex(at position: UInt64) -> Int {
-        var low = 0
-        var high = starts.count
-        while high - low > 1 {
-            let middle = (low + high) / 2
-            if starts[middle] <= position { low = middle } else { high = middle }
-        }
-        return low
+        starts.dropFirst().partitioningIndex { $0 > position } - 1
     }
 
     private func handle(_ file: Int) throws(FileError) -> any ReadableFile {

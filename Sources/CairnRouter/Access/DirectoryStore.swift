@@ -1,10 +1,9 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 import CairnSecurity
 
 /// Users and roles in the meta group: one document for each `DirectoryChange`, whose `_id` is its number.
-struct DirectoryStore: CatalogClient {
+package struct DirectoryStore: CatalogClient {
     private static let changesAtOnce = 200
 
     let catalog: Catalog
@@ -15,7 +14,7 @@ struct DirectoryStore: CatalogClient {
     ///   - patience: for each page, in nanoseconds.
     ///   - deadline: for all of them.
     /// - Returns: also the changes that it has taken in.
-    func read(
+    package func read(
         _ known: Directory, patience: UInt64, deadline: UInt64 = .max
     ) async throws(QueryError) -> (Directory, [DirectoryChange]) {
         var directory = known
@@ -45,7 +44,7 @@ struct DirectoryStore: CatalogClient {
     /// Stores a change as the next one of that directory.
     ///
     /// - Returns: false when somebody else has stored one first.
-    func append(
+    package func append(
         _ change: DirectoryChange, after directory: Directory, deadline: UInt64
     ) async throws(QueryError) -> Bool {
         let context = CommandContext(deadline: deadline)

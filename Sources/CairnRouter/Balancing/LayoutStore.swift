@@ -1,14 +1,13 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 
 /// The layout in the meta group: one document, which is changed only on condition that nobody else changed it.
-struct LayoutStore: CatalogClient {
+package struct LayoutStore: CatalogClient {
     let catalog: Catalog
 
     /// The layout that the meta group has, or nil as long as it is the configuration's.
-    func storedLayout(deadline: UInt64) async throws(QueryError) -> ClusterLayout? {
+    package func stored(deadline: UInt64) async throws(QueryError) -> ClusterLayout? {
         let context = CommandContext(deadline: deadline)
         let body = FindBody(filter: ["_id": "layout"], first: 1).document
         let reply = try await store.ask(.find, CatalogCollections.layout, body: body, context)
@@ -27,10 +26,10 @@ struct LayoutStore: CatalogClient {
     /// - Returns: the layout that holds the change.
     /// - Throws: ``QueryError`` when the change is refused (``ClusterLayout/applying(_:)``) or the meta group does not
     ///   answer.
-    func changeLayout(_ change: LayoutChange, deadline: UInt64) async throws(QueryError) -> ClusterLayout {
+    package func change(_ change: LayoutChange, deadline: UInt64) async throws(QueryError) -> ClusterLayout {
         let context = CommandContext(deadline: deadline)
         return try await caller.repeatingWhileStale(context) { (_) async throws(QueryError) in
-            let stored = try await storedLayout(deadline: deadline)
+            let stored = try await self.stored(deadline: deadline)
             // After a cluster has moved as a whole, the nodes have the stored version with newer addresses.
             let current = stored.map { $0.version <= layout.version ? layout : $0 } ?? layout
             let next = try current.applying(change)
@@ -42,14 +41,15 @@ struct LayoutStore: CatalogClient {
 
     /// Puts a layout into the meta group that is newer than the one it has: a recovery made it, while the group had no
     /// leader.
-    func restore(_ newer: ClusterLayout, over stored: ClusterLayout?, deadline: UInt64) async throws(QueryError) {
+    package func restore(_ newer: ClusterLayout, over stored: ClusterLayout?, deadline: UInt64) async throws(QueryError)
+    {
         let context = CommandContext(deadline: deadline)
         guard newer.version > stored?.version ?? 0 else { return }
         _ = try await write(newer, over: stored, context)
     }
 
     /// The groups of which the node still holds a replica, as their leaders say.
-    func groups(on node: NodeID, deadline: UInt64) async throws(QueryError) -> [GroupID] {
+    package func groups(on node: NodeID, deadline: UInt64) async throws(QueryError) -> [GroupID] {
         let context = CommandContext(deadline: deadline)
         let calls = layout.groups.map { group in
             GroupCall(group.id, GroupRequest(.members, collection: .system))
@@ -65,7 +65,7 @@ struct LayoutStore: CatalogClient {
     }
 
     /// How far the leaders of these groups have applied their logs; a group whose leader does not answer is left out.
-    func appliedIndexes(of groups: [GroupID], deadline: UInt64) async -> [GroupID: UInt64] {
+    package func appliedIndexes(of groups: [GroupID], deadline: UInt64) async -> [GroupID: UInt64] {
         let context = CommandContext(deadline: deadline)
         let calls = groups.map { GroupCall($0, GroupRequest(.members, collection: .system)) }
         var found: [GroupID: UInt64] = [:]
@@ -76,7 +76,7 @@ struct LayoutStore: CatalogClient {
     }
 
     /// Forgets a node that holds no replica any more.
-    func removeNode(_ node: NodeID, deadline: UInt64) async throws(QueryError) -> ClusterLayout {
+    package func removeNode(_ node: NodeID, deadline: UInt64) async throws(QueryError) -> ClusterLayout {
         let held = try await groups(on: node, deadline: deadline)
         guard held.isEmpty else {
             let names = held.map { "\($0.rawValue)" }.joined(separator: ", ")
@@ -85,7 +85,7 @@ struct LayoutStore: CatalogClient {
                 "node \(node.rawValue) still holds replicas of the groups \(names); drain it, and wait until it is empty"
             )
         }
-        return try await changeLayout(.remove(node), deadline: deadline)
+        return try await change(.remove(node), deadline: deadline)
     }
 
     /// - Returns: false when somebody else was faster.

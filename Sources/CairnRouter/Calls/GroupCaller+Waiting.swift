@@ -1,5 +1,5 @@
+import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 extension Level {
     /// A cluster is at the first level only from its start until its nodes have met. Until then groups take no

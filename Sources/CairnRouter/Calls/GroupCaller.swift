@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 import CairnScheduling
 
 /// Gets a router's requests to the groups' leaders and their answers back.
@@ -10,7 +9,7 @@ import CairnScheduling
 /// numbers writes and their tries, which is what makes a repetition safe.
 ///
 /// - Note: not `Sendable`; it lives on its router's loop.
-final class GroupCaller {
+package final class GroupCaller {
     fileprivate let gateway: any GroupGateway
     let clock: any Scheduler
     let options: RouterOptions
@@ -24,11 +23,11 @@ final class GroupCaller {
     private var lastToken: UInt64
     var level = Level.first
     /// Brings ``level`` up to date, for an owner that is not told when it rises.
-    var askForLevel: (() async -> Void)?
-    /// The newest version that it has heard of.
+    package var askForLevel: (() async -> Void)?
+    /// The newest version that groups or clients have named.
     private(set) var time = Version(1)
     /// No version up to this one was too far ahead when the clock was last read.
-    private var believable = Version.zero
+    private var plausible = Version.zero
 
     init(
         layout: ClusterLayout, gateway: any GroupGateway, clock: any Scheduler, options: RouterOptions,
@@ -70,16 +69,16 @@ final class GroupCaller {
     @discardableResult
     func hear(_ version: Version) -> Bool {
         guard version > time else { return true }
-        if version > believable {
+        if version > plausible {
             let wall = UInt64(clamping: clock.wallMilliseconds)
-            believable = VersionClock.version(milliseconds: wall + Self.aheadMillisecondsMax)
-            guard version <= believable else { return false }
+            plausible = VersionClock.version(milliseconds: wall + Self.aheadMillisecondsMax)
+            guard version <= plausible else { return false }
         }
         time = version
         return true
     }
 
-    /// The same by the wall clock of the node that names the version, if it has told that.
+    /// As ``hear(_:)``, but judged by the wall clock of the node that names the version, if it has told that.
     func hear(_ version: Version, atWallMilliseconds wall: Int64?) -> Bool {
         guard let wall else { return hear(version) }
         if VersionClock.milliseconds(of: version) <= UInt64(clamping: wall) + Self.aheadMillisecondsMax {
@@ -127,7 +126,6 @@ final class GroupCaller {
 
     /// As ``ask(_:_:)``, and says which node each answer came from.
     func askNoting(_ calls: [GroupCall], _ context: CommandContext) async -> [(result: GroupResult, node: NodeID)] {
-
         if let transaction = context.transaction { return await ask(calls, in: transaction, context) }
         let answers = Answers(count: calls.count, isInterruptible: calls.allSatisfy(\.isInterruptible))
         var attempts: [Attempt] = []
@@ -172,7 +170,7 @@ final class GroupCaller {
 
     /// As ``start(_:_:completion:)``, and says which node the answer came from.
     ///
-    /// - Returns: what ends it before its time, with ``interrupted``; nil when it has ended already.
+    /// - Returns: a function that interrupts the request; nil when the request has ended already.
     func startNoting(
         _ call: GroupCall, _ context: CommandContext, completion: @escaping (GroupResult, NodeID) -> Void
     ) -> (() -> Void)? {
@@ -191,7 +189,7 @@ final class GroupCaller {
     ///
     /// - Parameter purpose: what they are to do, for messages.
     /// - Throws: code 6 when one has not answered; the others have had all requests then.
-    func askOtherNodes(_ requests: [GroupRequest], to purpose: String) async throws(QueryError) {
+    package func askOtherNodes(_ requests: [GroupRequest], to purpose: String) async throws(QueryError) {
         var nodes = layout.nodes.filter { $0.id != ownNode && $0.state != .lost && !$0.isAwaited }.map(\.id)
         guard !nodes.isEmpty else { return }
         try await require(.safeguards, for: "requests to \(purpose) on other nodes")
@@ -213,21 +211,22 @@ final class GroupCaller {
     }
 }
 
-/// The life of one request: which node to ask, what to do about a refusal, when to give up.
+/// The retry state of one request: which node to ask, what to do about a refusal, when to give up.
 private final class Attempt {
     private let caller: GroupCaller
     private let call: GroupCall
     private let deadline: UInt64
     private let completion: (GroupResult, NodeID) -> Void
-    private var pause: UInt64
+    private var backoff: UInt64
     /// When to give up a group that does not answer, even if the command may go on for ever; nil while it does.
-    private var patienceEnd: UInt64?
-    /// When the group first had no room for it.
-    private var crowdedSince: UInt64?
+    private var retryDeadline: UInt64?
+    /// When the group first refused the request because its queue or memory was full.
+    private var backpressureBegan: UInt64?
     private var askedAt: UInt64 = 0
     /// Descriptors sent on behalf of this request; a group that asks for more than a few is at odds with itself.
     private var installations = 0
-    /// Whether it has waited for another's. Should that have failed, it sends its own, and hears the reason.
+    /// Whether the request has waited for the descriptor that another request was installing. If that failed, this one
+    /// sends the descriptor itself, and so learns the reason.
     private var hasWaitedForInstallation = false
     /// Refusals in a row that named another leader: believed without a pause, but not for ever.
     private var redirections = 0
@@ -236,24 +235,24 @@ private final class Attempt {
     /// Whether nobody waits for the answer any more.
     private var isAbandoned = false
     private(set) var isFinished = false
-    /// By which the group knows the read, should it have to end.
+    /// Names the read at the group, so that it can be interrupted.
     private var token: UInt64?
-    /// Of a write of which a copy may still be on its way.
+    /// Set for a write of which an earlier copy may still be on its way.
     private var repetition: Repetition?
     /// Why each node that was asked has not helped, the last time.
     private var refusals: [NodeID: String] = [:]
 
     /// A write outlives its client, so one without a deadline needs an end of its own.
-    private static let crowdedNanosecondsMax: UInt64 = 600_000_000_000
-    /// With it the pauses of 16 MiB grow to about a second, in which a group writes less than it has waiting.
-    private static let lingerNanosecondsPerByte: UInt64 = 50
+    private static let backpressureNanosecondsMax: UInt64 = 600_000_000_000
+    /// Lets the backoff of a 16 MiB request grow to about a second, in which a group writes less than it has waiting.
+    private static let backoffNanosecondsPerByte: UInt64 = 50
 
     init(caller: GroupCaller, call: GroupCall, deadline: UInt64, completion: @escaping (GroupResult, NodeID) -> Void) {
         self.caller = caller
         self.call = call
         self.deadline = deadline
         self.completion = completion
-        pause = caller.options.retryPauseNanoseconds
+        backoff = caller.options.retryPauseNanoseconds
     }
 
     /// Has the group end what it does for this request, and asks nobody any more.
@@ -267,7 +266,7 @@ private final class Attempt {
                 at: asked))
     }
 
-    /// Abandons it and says so to whoever asked.
+    /// Abandons the request, and completes it with error 11601.
     func giveUp() {
         guard !isFinished, !isAbandoned else { return }
         abandon()
@@ -315,7 +314,7 @@ private final class Attempt {
 
     private func receive(_ result: GroupResult, from node: NodeID) {
         if isAbandoned {
-            // It was quicker than the request to end it. Nobody will ask for the rest.
+            // The answer overtook the interruption. Nobody will ask for the rest.
             if case .success(let reply) = result, reply.openCursor != 0 {
                 caller.close(cursor: reply.openCursor, of: call.group, at: node)
             }
@@ -324,7 +323,7 @@ private final class Attempt {
         if case .success(let reply) = result { caller.hear(reply.time) }
         // A read of several groups has other ways to go.
         if case .failure(let failure) = result, failure.isCrowded, call.request.groups.isEmpty {
-            return waitForRoom(result)
+            return retryAfterBackpressure(result)
         }
         if call.node != nil { return finish(result) }
         switch result {
@@ -339,7 +338,7 @@ private final class Attempt {
             noteUnknownOutcome()
             refusals[node] = reason
             caller.leaders.doubt(node, of: call.group)
-            again(unavailable(reason))
+            retry(unavailable(reason))
         case .failure(.needsDescriptor):
             install(at: node, result)
         case .failure(.staleEpoch), .failure(.droppedCollection), .failure(.claimLost), .failure(.error):
@@ -348,13 +347,14 @@ private final class Attempt {
     }
 
     /// A replica that works off a queue is not lost, so it is waited for far longer. It has done nothing of the
-    /// request, so even a `getMore` may be repeated. Each try sends all of it again, so a long one comes less often.
-    private func waitForRoom(_ result: GroupResult) {
+    /// request, so even a `getMore` may be repeated. Each try sends the whole request again, so a long request is tried
+    /// less often.
+    private func retryAfterBackpressure(_ result: GroupResult) {
         let now = caller.clock.nanoseconds
-        let since = crowdedSince ?? now
-        guard now - since < Self.crowdedNanosecondsMax else { return finish(result) }
-        (crowdedSince, patienceEnd) = (since, nil)
-        again(result, lingering: UInt64(call.request.encodedBytesMax) * Self.lingerNanosecondsPerByte)
+        let since = backpressureBegan ?? now
+        guard now - since < Self.backpressureNanosecondsMax else { return finish(result) }
+        (backpressureBegan, retryDeadline) = (since, nil)
+        retry(result, extraBackoff: UInt64(call.request.encodedBytesMax) * Self.backoffNanosecondsPerByte)
     }
 
     private func noteUnknownOutcome() {
@@ -373,7 +373,7 @@ private final class Attempt {
             return send(to: hint)
         }
         caller.leaders.doubt(node, of: group)
-        again(unavailable("group \(group.rawValue) has no leader that could be found"))
+        retry(unavailable("group \(group.rawValue) has no leader that could be found"))
     }
 
     /// The last refusal alone is a matter of chance. All of them tell a cut network from an election that fails.
@@ -383,20 +383,20 @@ private final class Attempt {
             .unavailable("\(reason) (asked for group \(call.group.rawValue): \(answers.joined(separator: "; ")))"))
     }
 
-    /// Asks again after a pause, or ends with `result` when the time is up.
+    /// Asks again after the backoff, or ends with `result` when the time is up.
     ///
-    /// - Parameter lingering: nanoseconds by which the pauses may grow beyond the usual.
-    private func again(_ result: @autoclosure () -> GroupResult, lingering: UInt64 = 0) {
+    /// - Parameter extraBackoff: nanoseconds by which the backoff may grow beyond the usual.
+    private func retry(_ result: @autoclosure () -> GroupResult, extraBackoff: UInt64 = 0) {
         redirections = 0
         let now = caller.clock.nanoseconds
         // A node that was lost after it had worked for longer than that is no reason to give up at once.
-        if now - askedAt > caller.options.commandNanoseconds { patienceEnd = nil }
-        let end = patienceEnd ?? now + caller.options.commandNanoseconds
-        patienceEnd = end
-        guard now + pause < min(deadline, end) else { return finish(result()) }
-        // A random share keeps routers that lost the same leader from asking in step.
-        let wait = pause / 2 + caller.random() % (pause / 2 + 1)
-        pause = min(pause * 2, caller.options.retryPauseNanosecondsMax + lingering)
+        if now - askedAt > caller.options.commandNanoseconds { retryDeadline = nil }
+        let end = retryDeadline ?? now + caller.options.commandNanoseconds
+        retryDeadline = end
+        guard now + backoff < min(deadline, end) else { return finish(result()) }
+        // Jitter keeps routers that lost the same leader from asking in step.
+        let wait = backoff / 2 + caller.random() % (backoff / 2 + 1)
+        backoff = min(backoff * 2, caller.options.retryPauseNanosecondsMax + extraBackoff)
         caller.clock.schedule(afterNanoseconds: wait) { self.start() }
     }
 

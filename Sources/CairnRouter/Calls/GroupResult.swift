@@ -1,5 +1,5 @@
+import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 extension QueryError {
     /// The catalog has changed under a round of work, or another try of the same write came in between.
@@ -30,7 +30,7 @@ extension GroupResult {
 }
 
 extension [GroupResult] {
-    /// The replies, when there is one from every group. An answer without one group's share would pass for the whole.
+    /// The replies, when there is one from every group. An answer without one group's part would pass for the whole.
     func replies() throws(QueryError) -> [GroupReply] {
         var replies: [GroupReply] = []
         replies.reserveCapacity(count)

@@ -25,7 +25,7 @@ extension Offloader {
         await copying(byteCount) { targets.calls(operation, body(), of: descriptor) }
     }
 
-    /// The same for a query that needs nothing added.
+    /// One request for each target, with `query` as its body.
     func calls(
         _ operation: GroupOperation, _ query: FindBody, to targets: Targets, of descriptor: CollectionDescriptor
     ) async -> [GroupCall] {

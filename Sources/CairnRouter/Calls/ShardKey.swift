@@ -46,12 +46,12 @@ enum ShardKey {
         guard let ids = parsed.idIn else { return Targets(all) }
         // None at all matches nothing, which any one group can say.
         if ids.isEmpty { return Targets([all[0]]) }
-        var shares: [ChunkReference: [Value]] = [:]
+        var idsByChunk: [ChunkReference: [Value]] = [:]
         for id in ids {
             try WorkMeter.count(4)
-            shares[owner(of: id, in: descriptor), default: []].append(id)
+            idsByChunk[owner(of: id, in: descriptor), default: []].append(id)
         }
-        let chunks = shares.keys.sorted()
+        let chunks = idsByChunk.keys.sorted()
         guard chunks.count > 1, collation == nil, isList(filter["_id"]), hasFieldsOnly(filter) else {
             return Targets(chunks)
         }
@@ -59,7 +59,7 @@ enum ShardKey {
             chunks,
             filters: chunks.map { chunk in
                 var own = filter
-                own.set("_id", ["$in": .array(BSONArray(shares[chunk]!))])
+                own.set("_id", ["$in": .array(BSONArray(idsByChunk[chunk]!))])
                 return own
             })
     }

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// The changes of the catalog, step by step. Each step is one conditional write in the meta group or an idempotent
 /// request to the groups, so that a change cut short anywhere is finished or undone by whoever meets it next.
@@ -30,11 +29,7 @@ extension Catalog {
             chunks: chunks ?? self.chunks(for: placement, of: id, namespace.database, options))
         descriptor.isCopy = isCopy
         descriptor.createdAt = caller.time
-        if descriptor.lacksCollatedID, let collation = options["collation"]?.asDocument,
-            let version = try await store.sharedRules(storing: [collation], context)
-        {
-            descriptor.addCollatedID(collations: version)
-        }
+        if descriptor.lacksCollatedID { descriptor.addCollatedID(collations: try await store.sharedRules(context)) }
         return try await store.entering(database: namespace.database, context) {
             () async throws(QueryError) -> CollectionDescriptor? in
             if let transaction = context.clientsTransaction {
@@ -51,13 +46,13 @@ extension Catalog {
     /// Where a new collection's slots go: over all groups, or to one.
     ///
     /// A database has one group for its collections, so that they can be joined where they are. They stay there until
-    /// they are large (``RouterOptions/spreadAtBytes``), or for good if they asked for that. Where collections are
+    /// they are large (``RouterOptions/shardAtBytes``), or for good if they asked for that. Where collections are
     /// sharded from the start, those that only have to be in one group, whichever, are distributed by their numbers.
     func chunks(
         for placement: CollectionDescriptor.Placement, of id: CollectionID, _ database: String, _ options: Document
     ) -> [Chunk] {
         let groups = layout.dataGroups
-        let startsWhole = self.options.spreadAtBytes > 0
+        let startsWhole = self.options.shardAtBytes > 0
         if placement == .spread, !startsWhole || options["placement"] == "spread" { return layout.shardedChunks }
         guard startsWhole || options["placement"] == "single" else {
             return ShardMap.whole(in: groups[Int(id.rawValue) % groups.count])
@@ -75,7 +70,7 @@ extension Catalog {
         _ namespace: Namespace, for command: CommandContext,
         _ change: (CollectionDescriptor) throws(QueryError) -> CollectionDescriptor?
     ) async throws(QueryError) -> (descriptor: CollectionDescriptor, changed: Bool) {
-        try await caller.repeatingWhileStale(command.unhurried) { (_) async throws(QueryError) in
+        try await caller.repeatingWhileStale(command.withoutDefaultDeadline) { (_) async throws(QueryError) in
             guard let current = try await changeable(namespace, for: command) else { throw .noCollection(namespace) }
             let context = caller.step(of: command)
             guard var new = try change(current) else { return (current, false) }

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// The states of a collection of which a copy is made, to take its place.
 ///

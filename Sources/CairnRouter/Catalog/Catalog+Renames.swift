@@ -1,12 +1,11 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 
 extension Catalog {
     /// Gives a collection a name that none has.
     func rename(_ from: Namespace, to: Namespace, for command: CommandContext) async throws(QueryError) {
-        try await caller.repeatingWhileStale(command.unhurried) { (_) async throws(QueryError) in
+        try await caller.repeatingWhileStale(command.withoutDefaultDeadline) { (_) async throws(QueryError) in
             let (current, renamed, context) = try await beginRename(from, to: to, for: command)
             let entry = CatalogEntry(renamed, since: clock.wallMilliseconds)
             try await history.noteHomes(of: [current], context)
@@ -64,7 +63,7 @@ extension Catalog {
         _ from: Namespace, numbered id: CollectionID? = nil, over target: Namespace,
         since model: CollectionDescriptor? = nil, for command: CommandContext
     ) async throws(QueryError) {
-        try await caller.repeatingWhileStale(command.unhurried) { (_) async throws(QueryError) in
+        try await caller.repeatingWhileStale(command.withoutDefaultDeadline) { (_) async throws(QueryError) in
             let old = try await changeable(target, for: command)
             let (current, renamed, context) = try await beginRename(from, numbered: id, to: target, for: command)
             try await history.noteHomes(of: (id == nil ? [current] : []) + (old.map { [$0] } ?? []), context)

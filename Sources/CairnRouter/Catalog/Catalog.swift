@@ -30,7 +30,7 @@ final class Catalog: RouterPart {
         let namespace = Namespace(trusted: command.database, name.string)
         guard let descriptor = known[namespace], command.mayReach(namespace),
             history.concernsOnly(descriptor, namespace, command),
-            command.context.transaction.map({ caller.mayAskAtOnce(about: descriptor, namespace, in: $0) }) ?? true
+            command.context.transaction.map({ caller.allowsFastPath(about: descriptor, namespace, in: $0) }) ?? true
         else { return nil }
         return (namespace, descriptor)
     }
@@ -85,12 +85,11 @@ final class Catalog: RouterPart {
             if !fresh, let known = known[namespace] { known } else {
                 try await settledEntry(namespace, context)?.descriptor
             }
-        if let transaction = context.transaction, let used = transaction.state.collections[namespace], found?.id != used
-        {
+        guard let transaction = context.transaction else { return found }
+        if let used = transaction.state.collections[namespace], found?.id != used {
             transaction.state.transientFailure = .snapshotUnavailable(namespace.description)
             throw .snapshotUnavailable(namespace.description)
         }
-        guard let transaction = context.transaction else { return found }
         if found == nil, transaction.isClients {
             if !transaction.state.missing.contains(namespace) { transaction.state.missing.append(namespace) }
         } else if let snapshot = transaction.state.snapshot, found.map({ $0.isYounger(than: snapshot) }) ?? true {
@@ -172,7 +171,7 @@ final class Catalog: RouterPart {
         let body = FindBody(filter: ["ns": .text(namespace.description)], first: 1).document
         let request = GroupRequest(.find, collection: catalog.id, epoch: catalog.epoch, body: body)
         let call = GroupCall(.meta, request, catalog)
-        let answer = await caller.ask([call], marking: [0], as: transaction, context.timeAlone)
+        let answer = await caller.ask([call], marking: [0], as: transaction, context.deadlineOnly)
         guard try answer[0].result.reply().documents.isEmpty else {
             transaction.state.transientFailure = .snapshotUnavailable(namespace.description)
             throw .snapshotUnavailable(namespace.description)
@@ -220,23 +219,23 @@ final class Catalog: RouterPart {
 
     // MARK: - Abandoned changes
 
-    /// Whether nobody speaks any more for a collection that is being copied or filled.
+    /// Whether the lease has expired on a collection that is being copied or filled.
     func isAbandoned(_ entry: CatalogEntry) -> Bool {
         let patience = entry.state == .filling ? Self.abandonedCopyAfterMilliseconds : Self.abandonedAfterMilliseconds
         return leases.silence(of: entry, now: clock.nanoseconds) > patience
     }
 
-    /// After this long a change that nobody speaks for belongs to a router that is gone; see ``CatalogLease``.
+    /// After this long a change whose lease is not renewed belongs to a router that is gone; see ``CatalogLease``.
     static let abandonedAfterMilliseconds: Int64 = 10_000
 
-    /// The same for a collection that is being filled, which nobody waits for.
+    /// The lease's timeout for a collection that is being filled, which nobody waits for.
     private static let abandonedCopyAfterMilliseconds: Int64 = 60_000
 
-    /// For so long after a change it is seen to that all groups hear of it.
+    /// For how long after a change ``CatalogUpkeep`` makes sure that all groups have its descriptor.
     static let changesLookedAfterMilliseconds: Int64 = 300_000
 }
 
 extension CollectionDescriptor {
-    /// Whether it reads as empty at a snapshot at which another collection may have had its name.
+    /// Whether the collection reads as empty at a snapshot at which another collection may have had its name.
     fileprivate func isYounger(than snapshot: Version) -> Bool { snapshot < createdAt && snapshot >= readableSince }
 }

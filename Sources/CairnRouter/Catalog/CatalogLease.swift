@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// Says every other second that this router still is at work on entries of the catalog.
 ///

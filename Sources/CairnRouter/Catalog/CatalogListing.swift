@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 
 /// Which entries of the catalog somebody wants, and how much of each.
 struct CatalogSelection {

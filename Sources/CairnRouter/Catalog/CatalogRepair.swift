@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// Brings the catalog up to the data groups, once after each recovery.
 ///

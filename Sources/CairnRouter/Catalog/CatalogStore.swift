@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 
 /// Reads and writes the documents of the meta group, and tells data groups of descriptors. It remembers nothing.
 ///
@@ -144,6 +143,7 @@ struct CatalogStore: RouterPart {
         }
     }
 
-    /// Each group writes a descriptor to its log, and the groups of a node share one: small writes wait for all of it.
+    /// The descriptor bytes of one round of ``install(_:on:yields:_:)``. The groups of a node share one log, so small
+    /// writes wait for all of them.
     private static let installedAtOnceBytes = 4 << 20
 }

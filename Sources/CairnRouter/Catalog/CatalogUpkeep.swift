@@ -1,20 +1,20 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 
 /// Finishes or undoes the changes of the catalog that routers began and, being gone, will not finish.
-final class CatalogUpkeep: CatalogClient {
+package final class CatalogUpkeep: CatalogClient {
     let catalog: Catalog
     /// The outlines of the entries that were in a change or had changed lately. While the meta group stays at that
     /// version, the catalog need not be read again.
     private var found: (version: Version, entries: [CatalogEntry])?
-    /// Of those collections, the epoch that all their groups have been told.
+    /// For each of those collections, the epoch that all their groups have been told.
     private var installed: [CollectionID: UInt64] = [:]
 
     init(_ catalog: Catalog) { self.catalog = catalog }
 
-    func run() async {
+    /// Safe to call at any time and on any number of routers. Every few seconds on the meta group's leader is enough.
+    package func run() async {
         // What fails is tried again at the next call.
         try? await CatalogRepair(catalog: catalog).run()
         let context = caller.ownStep

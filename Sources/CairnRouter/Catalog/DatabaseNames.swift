@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 // No two databases have names that differ in case only. A database exists while it has a collection, so the router
 // that gives it its first one reserves the spelling meanwhile, in `CatalogCollections.names`:

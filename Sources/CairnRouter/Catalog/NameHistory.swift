@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 import CairnScheduling
 
 /// The groups of the collections that have had a name lately, as far as its present collection would not ask them.
@@ -19,7 +18,7 @@ struct FormerHomes {
     private let holder: (id: CollectionID, since: Version)?
     private(set) var groups: Set<GroupID> = []
     private var until: Int64 = 0
-    /// Of each session, a write that these groups were asked about. They knew no later one, and take none any more.
+    /// For each session, a write that these groups were asked about. They knew no later one, and take none any more.
     private var asked: [SessionStamp: Int64] = [:]
 
     /// - Parameter note: What the meta group has under the name.
@@ -50,7 +49,7 @@ struct FormerHomes {
 /// Records and remembers the ``FormerHomes`` of names.
 final class NameHistory: RouterPart {
     private let store: CatalogStore
-    /// Of the names that numbered writes have gone to.
+    /// The former homes of the names that numbered writes have gone to.
     private var known: [Namespace: FormerHomes] = [:]
 
     var caller: GroupCaller { store.caller }

@@ -4,7 +4,7 @@ import CairnProtocol
 /// The ways in which a collection's slots are given to groups.
 enum ShardMap {
     /// Cuts the slots into one chunk a group, as even as the numbers allow.
-    static func spread(over groups: [GroupID]) -> [Chunk] {
+    static func sharded(over groups: [GroupID]) -> [Chunk] {
         precondition(!groups.isEmpty)
         return groups.enumerated().map { index, group in
             let lower = HashSlot.count * index / groups.count
@@ -20,5 +20,5 @@ enum ShardMap {
 
 extension ClusterLayout {
     /// The slots over all data groups.
-    var shardedChunks: [Chunk] { ShardMap.spread(over: dataGroups) }
+    var shardedChunks: [Chunk] { ShardMap.sharded(over: dataGroups) }
 }

@@ -1,4 +1,4 @@
-import CairnQuery
+import CairnBSON
 
 /// Which views of a database read which of its collections and views.
 ///

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 import CairnSecurity
 
 /// A command as a driver sent it, taken out of its message.
@@ -24,12 +23,12 @@ public struct ClientCommand: Sendable {
 
     /// See ``CommandContext/account``.
     package private(set) var account: Account?
-    /// What it may reach; nil where nobody is held to rights, and for a command that the router gives itself.
+    /// What the command may reach; nil where nobody is held to rights, and for a command that the router gives itself.
     var clearance: Clearance?
     /// Who is logged in, held to its rights or not. ``Router/run(_:)`` makes ``session`` that user's, and clears this.
     var sessionOwner: Account?
 
-    /// What holds while it is carried out; ``Router/run(_:)`` sets it.
+    /// Deadline, session and transaction while the command runs; ``Router/run(_:)`` sets them.
     var context = CommandContext.endless
 
     public init(
@@ -64,7 +63,7 @@ public struct ClientCommand: Sendable {
         account = context.account
     }
 
-    /// Makes it a user's command.
+    /// Attributes the command to a user.
     ///
     /// - Parameter clearance: nil when the user's rights do not bound it. The session is the same either way: while a
     ///   cluster is being closed, a write may be tried again on a node that has another mode.
@@ -93,10 +92,10 @@ public struct ClientCommand: Sendable {
             session: try ClientCommand.session(in: body))
     }
 
-    /// The collection that it names in its first field.
+    /// The collection that the command names in its first field.
     func namespace() throws(QueryError) -> Namespace { try reach(Namespace(database: database, collection: ownName())) }
 
-    /// The same for a command whose first field is `database.collection`.
+    /// The collection of a command whose first field is `database.collection`.
     func fullNamespace() throws(QueryError) -> Namespace { try reach(Namespace(parsing: ownName())) }
 
     private func ownName() throws(QueryError) -> String {
@@ -116,13 +115,13 @@ public struct ClientCommand: Sendable {
     /// The session as its client calls it.
     package var sessionID: Binary? { body["lsid"]?.asDocument?["id"]?.asBinary }
 
-    /// How many statements it has; 0 for a command that has none.
+    /// The number of statements of a write; 0 for other commands.
     var statementCount: Int {
         guard let field = declaration?.specification.statementsField else { return 0 }
         return sequences.first { $0.name == field }?.documents.count ?? body[field]?.asArray?.count ?? 0
     }
 
-    var byteCount: Int { sequences.reduce(body.byteCount) { $1.documents.reduce($0) { $0 + $1.byteCount } } }
+    var byteCount: Int { sequences.reduce(body.byteCount) { $0 + $1.documents.byteCount } }
 
     /// - Throws: code 72 when a driver has numbered a statement about many documents.
     func refuseNumber(for what: String) throws(QueryError) {

@@ -1,6 +1,6 @@
+import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 import CairnSecurity
 
 /// What holds for all the work of one command: how long it may take, whose write it is, which moment it reads.
@@ -14,36 +14,36 @@ struct CommandContext: Sendable {
     var limit: UInt64?
     /// The client's number for a write that it may send again.
     var session: SessionStamp?
-    /// Whose command it is, where users are held to their rights. It was admitted before it came here.
+    /// The user, where users are held to their rights. The server has checked the rights before.
     var account: Account?
     /// The version at which groups are read; nil for one that the read chooses.
     var readVersion: Version?
-    /// The transaction that it is a part of, or the snapshot that it reads at.
+    /// The transaction that the command is a part of, or the snapshot that it reads at.
     var transaction: RouterTransaction?
     /// Hears of the changes of a command that writes documents.
     var operationTime: OperationTime?
 
-    /// For work that no client waits for, and for steps that are bounded by their size.
+    /// A context without a deadline, for work that no client waits for, and for steps that are bounded by their size.
     static let endless = CommandContext(deadline: .max)
 
-    /// For a command with so much to do that only its client's limit ends it.
-    var unhurried: CommandContext {
+    /// This context for a command of unbounded size, which only its client's `maxTimeMS` ends.
+    var withoutDefaultDeadline: CommandContext {
         var context = self
         if limit == nil { context.deadline = .max }
         return context
     }
 
-    /// For what the router reads by itself for this command: it has the command's time, and nothing else of it.
-    var timeAlone: CommandContext { CommandContext(deadline: deadline, limit: limit) }
+    /// A context for the router's own reads on behalf of the command: its deadline, and no session or transaction.
+    var deadlineOnly: CommandContext { CommandContext(deadline: deadline, limit: limit) }
 
-    /// The same, ending at `end` at the latest.
+    /// This context, ending at `end` at the latest.
     func ending(by end: UInt64) -> CommandContext {
         var context = self
         context.deadline = min(deadline, end)
         return context
     }
 
-    /// The same, reading at `version`.
+    /// This context, reading at `version`.
     func reading(at version: Version) -> CommandContext {
         var context = self
         context.readVersion = version
@@ -82,10 +82,11 @@ extension GroupCaller {
             + UInt64(command.byteCount) * options.byteNanoseconds
     }
 
-    /// For one step of the router's own work: it has a command's usual time from now.
+    /// A context for one step of the router's own work, with a command's default time from now.
     var ownStep: CommandContext { CommandContext(deadline: clock.nanoseconds + options.commandNanoseconds) }
 
-    /// For one of many steps of a command. A step's writes are the router's, so they do not carry the client's number.
+    /// A context for one of many steps of a command. A step's writes are the router's, so they do not carry the
+    /// client's number.
     func step(of command: CommandContext) -> CommandContext {
         command.limit.map { CommandContext(deadline: $0, limit: $0) } ?? ownStep
     }

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 import CairnSecurity
 
 /// All that is known about one command beside what it does.

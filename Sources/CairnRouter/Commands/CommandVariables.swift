@@ -28,7 +28,7 @@ struct CommandVariables {
 
     private static let clusterTimeName = "CLUSTER_TIME"
 
-    /// Each group lists them on its loop, for each share of a write.
+    /// Each group lists them on its loop, for each part of a write.
     private static let variablesMax = 10_000
     private static let userRoles = "USER_ROLES"
 

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 
 /// What became of a command on the fast path.
 ///

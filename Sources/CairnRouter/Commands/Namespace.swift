@@ -1,3 +1,4 @@
+import CairnBSON
 import CairnProtocol
 import CairnQuery
 

@@ -8,7 +8,7 @@ final class Offloader {
     /// Bytes of documents that may be copied on the loop.
     static let bytesCopiedAtOnce = 1 << 20
 
-    /// Nil does everything on the loop.
+    /// Without workers, everything runs on the loop.
     private let workers: (any Workers)?
     let clock: any Scheduler
     let options: RouterOptions
@@ -17,11 +17,11 @@ final class Offloader {
         (self.workers, self.clock, self.options) = (workers, clock, options)
     }
 
-    /// Does something on another thread, until the deadline or the end of the command at most.
+    /// Runs `work` on a worker, until the deadline or the end of the command at most.
     ///
     /// - Parameters:
-    ///   - byteCount: of the query that it parses, if any.
-    ///   - isBounded: whether it evaluates nothing of a client's, so that its time goes by its bytes.
+    ///   - byteCount: of the query that `work` parses, if any.
+    ///   - isBounded: whether `work` evaluates nothing of a client's, so that its time goes by its bytes.
     /// - Throws: what `work` throws; code 50 when it does not end in time, 11601 when the command is cancelled.
     func offload<Value: Sendable>(
         parsing byteCount: Int = 0, isBounded: Bool = false, _ context: CommandContext,
@@ -47,7 +47,7 @@ final class Offloader {
         return try result.get()
     }
 
-    /// Does something for each of `count` statements or documents: on another thread when they or their bytes are many.
+    /// Runs `work`, which handles `count` statements or documents: on a worker when they or their bytes are many.
     func offloadIfMany<Value: Sendable>(
         _ count: Int, copying byteCount: Int = 0, _ context: CommandContext = .endless,
         _ work: @escaping @Sendable () throws(QueryError) -> Value
@@ -58,7 +58,7 @@ final class Offloader {
         return try await offload(isBounded: true, context, work)
     }
 
-    /// Does something that copies so many bytes and cannot fail: on another thread when they are many.
+    /// Runs `work`, which copies `byteCount` bytes and cannot fail: on a worker when they are many.
     func copying<Value: Sendable>(_ byteCount: Int, _ work: @escaping @Sendable () -> Value) async -> Value {
         guard byteCount > Self.bytesCopiedAtOnce, let workers else { return work() }
         return await withCheckedContinuation { continuation in
@@ -66,14 +66,13 @@ final class Offloader {
         }
     }
 
-    /// Does something on another thread for the fast path, which has no task to wait in.
+    /// Runs `work` on a worker for the fast path, which has no task to wait in.
     func offload<Value: Sendable>(_ work: @escaping @Sendable () -> Value, then: @escaping (Value) -> Void) {
         guard let workers else { return then(work()) }
         workers.submit(.bulk, work) { then($0) }
     }
 
-    /// Does something on the loop, and begins anew on another thread when that takes more than a
-    /// millisecond or so.
+    /// Runs `work` inline, and from its start on a worker if it exceeds ``RouterOptions/stepsAtOnce``.
     func offloadIfLong<Value: Sendable>(
         _ context: CommandContext, _ work: @escaping @Sendable () throws(QueryError) -> Value
     ) async throws(QueryError) -> Value {
@@ -83,7 +82,7 @@ final class Offloader {
         return try await offload(context, work)
     }
 
-    /// The same for work that parses or copies so many bytes, for which no steps are counted.
+    /// As ``offloadIfLong(_:_:)``, but goes straight to a worker with long input: parsing and copying count no steps.
     func offloadIfLong<Value: Sendable>(
         reading byteCount: Int, _ context: CommandContext, _ work: @escaping @Sendable () throws(QueryError) -> Value
     ) async throws(QueryError) -> Value {
@@ -91,7 +90,7 @@ final class Offloader {
         return try await offload(parsing: byteCount, context, work)
     }
 
-    /// Those of some documents that match a client's filter, however long or costly that is.
+    /// The documents that match a client's filter, however long or costly that is.
     func matching(
         _ filter: Document, _ collation: Collation? = nil, among documents: [Document], _ context: CommandContext
     ) async throws(QueryError) -> [Document] {
@@ -119,20 +118,20 @@ final class Offloader {
         }
     }
 
-    /// Lets others have the loop when this command has had it for long: sockets and timers too, which a task that only
-    /// yields would keep waiting.
+    /// Yields to the loop's next iteration if the time slice that began at `begin` is over. `Task.yield` would keep
+    /// sockets and timers waiting.
     ///
     /// - Throws: when the command is cancelled.
     func yield(since begin: inout UInt64) async throws(QueryError) {
         if Task.isCancelled { throw .interruption }
         let now = clock.nanoseconds
-        guard now &- begin > options.turnNanoseconds else { return }
+        guard now &- begin > options.sliceNanoseconds else { return }
         await clock.yield()
         begin = clock.nanoseconds
         if Task.isCancelled { throw .interruption }
     }
 }
 
-extension [Document] {
+extension RandomAccessCollection<Document> {
     var byteCount: Int { reduce(0) { $0 + $1.byteCount } }
 }

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 
 /// The shapes in which clients are answered.
 enum Reply {
@@ -86,5 +85,22 @@ extension QueryError {
         case .hostUnreachable, .networkTimeout, .shutdownInProgress, .primarySteppedDown, .notWritablePrimary: true
         default: false
         }
+    }
+}
+
+extension Router {
+    /// `ok: 0` with what went wrong, for the commands that a node answers itself.
+    public static func errorReply(_ error: QueryError) -> Document { Reply.error(error) }
+
+    /// Gives a failed command of a transaction the label by which a driver knows what to repeat.
+    package static func labelled(_ reply: Document, isEnd: Bool) -> Document {
+        guard reply["errorLabels"] == nil, let number = reply["code"]?.int64Exactly.flatMap(Int32.init(exactly:)) else {
+            return reply
+        }
+        if QueryError.isTransient(ErrorCode(number), isEnd: isEnd) {
+            return reply.appending("errorLabels", ["TransientTransactionError"])
+        }
+        let isUnanswered = isEnd && QueryError.isTransient(ErrorCode(number), isEnd: false)
+        return isUnanswered ? reply.appending("errorLabels", ["RetryableWriteError"]) : reply
     }
 }

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 
 /// A command that the groups' data or the catalog answers: what is known about it, and what carries it out.
 package final class RoutedCommand: Sendable {

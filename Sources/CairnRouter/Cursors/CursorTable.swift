@@ -1,6 +1,5 @@
-import CairnSecurity
 import CairnBSON
-import CairnQuery
+import CairnSecurity
 
 /// The cursors that clients hold at a router, and whose they are.
 ///
@@ -8,7 +7,7 @@ import CairnQuery
 /// ``sessionNanoseconds`` after its last use, whatever that was. Any other is closed once nobody has asked for it for a
 /// while, unless its client said `noCursorTimeout`. That is MongoDB's rule; its source is the manual, "Cursor
 /// Behaviors".
-final class CursorTable {
+package final class CursorTable {
     /// How long a session lives on after its last use.
     static let sessionNanoseconds: UInt64 = 30 * 60 * 1_000_000_000
     /// Bytes of a command that are kept to be shown; of a longer one the beginning.
@@ -52,9 +51,9 @@ final class CursorTable {
     /// The sum of the holdings'.
     private var queryBytes = 0
     /// The loop whose cursors these are, by its place in the node.
-    var place = 0
+    package var place = 0
 
-    var count: Int { cursors.count }
+    package var count: Int { cursors.count }
 
     /// The sessions that have cursors.
     var sessionIDs: [Binary] { Array(sessions.keys) }
@@ -70,7 +69,7 @@ final class CursorTable {
     }
 
     /// The place of the loop that gave out an id.
-    static func place(of id: Int64) -> Int { Int(id & placeBits) }
+    package static func place(of id: Int64) -> Int { Int(id & placeBits) }
 
     func insert(_ cursor: RouterCursor) {
         cursors[cursor.id] = Holding(cursor: cursor)

@@ -3,12 +3,12 @@ import CairnBSON
 import CairnQuery
 
 /// Gives out the batches of cursors, and ends the cursors that clients are done with.
-final class Cursors: RouterPart {
+package final class Cursors: RouterPart {
     let caller: GroupCaller
     let work: Offloader
-    let table = CursorTable()
+    package let table = CursorTable()
     /// Where pipelines and resting cursors put what does not fit into memory; nil makes that an error.
-    var spill: (any SpillStore)?
+    package var spill: (any SpillStore)?
 
     init(_ caller: GroupCaller, _ work: Offloader) { (self.caller, self.work) = (caller, work) }
 
@@ -30,7 +30,7 @@ final class Cursors: RouterPart {
                 cursor.usedAt = clock.nanoseconds
                 if !cursor.awaitsData { cursor.nanosecondsLeft = context.limit.map { $0 - min($0, cursor.usedAt) } }
                 try keep(cursor)
-                // Its client does not know it yet, so it must not count as idle.
+                // The client does not know the cursor yet, so it must not count as idle.
                 (id, cursor.isBusy) = (cursor.id, true)
                 defer { cursor.isBusy = false }
                 try await cursor.rest()
@@ -44,7 +44,7 @@ final class Cursors: RouterPart {
         return try await reply(id: id, namespace: cursor.namespace, batch: batch, isFirst: true)
     }
 
-    /// The same for documents that are here already: all of them, unless the command has `cursor.batchSize`.
+    /// Replies with documents that are here already: with all of them, unless the command has `cursor.batchSize`.
     func reply(listing documents: [Document], namespace: String, to command: ClientCommand) async throws(QueryError)
         -> Document
     {
@@ -91,12 +91,12 @@ final class Cursors: RouterPart {
     func close(_ removed: [RouterCursor]) { clock.forEachYielding(removed) { $0.close() } }
 
     /// Closes some users' cursors of sessions that have ended, or with nil those of all sessions.
-    func close(ofSessions ids: [Binary]?, where isMeant: (Account?) -> Bool) async {
+    package func close(ofSessions ids: [Binary]?, where isMeant: (Account?) -> Bool) async {
         var began = clock.nanoseconds
         for id in ids ?? table.sessionIDs {
             close(table.remove(ofSession: id, where: isMeant))
             // Not `Offloader.yield`: sessions end also when the command that asked for it is cancelled.
-            if clock.nanoseconds &- began > options.turnNanoseconds {
+            if clock.nanoseconds &- began > options.sliceNanoseconds {
                 await clock.yield()
                 began = clock.nanoseconds
             }
@@ -111,7 +111,7 @@ final class Cursors: RouterPart {
     }
 
     /// The cursors that wait for their clients, in the shape of `$currentOp` with `idleCursors`.
-    func idle(host: String) async -> [Document] {
+    package func idle(host: String) async -> [Document] {
         await clock.compactMapYielding(table.ids.sorted()) { table.idleDocument(of: $0, host: host) }
     }
 
@@ -177,7 +177,7 @@ final class Cursors: RouterPart {
             return Reply.error(error).appending("errorLabels", ["ResumableChangeStreamError"])
         }
         table.noteBatch(of: id, documents: batch.count, wallMilliseconds: clock.wallMilliseconds)
-        // It may have been killed while the groups were asked.
+        // The cursor may have been killed while the groups were asked.
         let isOpen = table[id] != nil && cursor.staysOpen(after: batch.count, of: batchSize)
         if !isOpen, table.remove(id) != nil { cursor.close() }
         return try await reply(

@@ -5,7 +5,7 @@ import Synchronization
 /// The merging part of a pipeline, run a step at a time on any thread.
 ///
 /// What it needs from elsewhere is fetched between two steps on the router's loop, which the steps themselves do not
-/// hold up: a step is tried there (``advanceBriefly(_:most:steps:)``), because most take less time than the way to
+/// hold up: a step is tried there (``advanceInline(_:most:steps:)``), because most take less time than the way to
 /// another thread and back, and one that takes long begins anew on another thread.
 final class MergeExecution: Sendable {
     /// What a stage asks about another collection.
@@ -24,8 +24,8 @@ final class MergeExecution: Sendable {
 
     /// What has to be there before it can go on.
     enum Need: Sendable, Equatable {
-        /// Only its turn.
-        case turn
+        /// No input: the last step ended because it had made enough.
+        case timeSlice
         case documents
         case foreign(ForeignQuery)
         /// Nothing: it is at its end.
@@ -43,7 +43,7 @@ final class MergeExecution: Sendable {
 
     struct Step: Sendable {
         var documents: [Document] = []
-        var needs = Need.turn
+        var needs = Need.timeSlice
         /// The queries to which more answers may be asked for.
         var open: Set<Int> = []
     }
@@ -104,7 +104,7 @@ final class MergeExecution: Sendable {
     ///
     /// - Returns: nil when it takes more, or when it would be too late to begin anew: then nothing has happened, and
     ///   the same is to be asked of ``advance(_:most:)``, where it may take long.
-    func advanceBriefly(_ input: Input, most: Int, steps: Int) throws(QueryError) -> Step? {
+    func advanceInline(_ input: Input, most: Int, steps: Int) throws(QueryError) -> Step? {
         let result = state.withLock { state -> Result<Step?, QueryError> in
             guard let given = state.given, !state.isNew else { return .success(nil) }
             state.givenBytes += input.byteCount
@@ -192,7 +192,7 @@ extension MergeExecution.Input {
     fileprivate var byteCount: Int {
         switch self {
         case .none, .end: 0
-        case .documents(let documents), .answer(let documents, _): documents.reduce(0) { $0 + $1.byteCount }
+        case .documents(let documents), .answer(let documents, _): documents.byteCount
         }
     }
 }

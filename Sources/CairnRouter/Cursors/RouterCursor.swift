@@ -4,7 +4,7 @@ import CairnProtocol
 import CairnQuery
 import Synchronization
 
-/// One group's share of a cursor.
+/// The documents of a cursor that come from one group.
 struct CursorStream {
     let group: GroupID
     /// The replica that has the cursor. It keeps it when another comes to lead.
@@ -17,7 +17,7 @@ struct CursorStream {
     /// them.
     var keys: ArraySlice<[UInt8]> = []
     /// Documents that come after the buffer, outside of memory.
-    var laidDown: RestingDocuments?
+    var spilled: SpilledDocuments?
 
     /// Documents that are here already.
     static func of(_ documents: [Document]) -> CursorStream {
@@ -25,7 +25,7 @@ struct CursorStream {
     }
 
     /// Whether nothing comes after the buffer.
-    var isExhausted: Bool { cursor == 0 && laidDown == nil }
+    var isExhausted: Bool { cursor == 0 && spilled == nil }
 
     /// The sort key of the first document.
     mutating func firstKey(_ order: SortSpecification) throws(QueryError) -> [UInt8]? {
@@ -68,7 +68,7 @@ final class RouterCursor: RouterPart {
     /// What the executor has given and was not given out yet, in order.
     private var made: ArraySlice<Document> = []
     /// What the executor waits for.
-    private var wants = MergeExecution.Need.turn
+    private var need = MergeExecution.Need.timeSlice
     /// Where the executor's stages get the documents of other collections.
     private let joins: JoinSource?
     /// The cursors of which stages take the answer in pieces. A stage that ended early has let go of its request.
@@ -76,28 +76,27 @@ final class RouterCursor: RouterPart {
     /// A document that did not fit into the last batch.
     private var heldBack: Document?
     private var skip: Int
-    /// When the command that reads from it last let others have the loop, and what it did since it last looked:
-    /// documents, and 64 KiB of them.
+    /// When the current time slice began, and the work since the clock was last read: a step for each document, and one
+    /// for each 64 KiB.
     private var sliceBegan: UInt64 = 0
     private var steps = 0
-    private static let stepsBetweenLooks = 32
-    /// What it keeps in memory while it waits for its client, and what it put elsewhere of what it would have given
-    /// next.
+    private static let stepsBetweenYields = 32
+    /// The cursor's memory reservation while it waits for its client, and the next results if they were spilled.
     private var restingBytes = 0
-    private var laidDown: (documents: RestingDocuments, hasHeldBack: Bool)?
+    private var spilled: (documents: SpilledDocuments, hasHeldBack: Bool)?
     /// Documents that may still be given out; nil without a limit.
     private var remaining: Int?
     /// When a batch was last asked for.
     var usedAt: UInt64
     /// Set when the cursor stays open at the end of a capped collection: it has no streams then.
     var tail: TailReading?
-    /// Likewise for a change stream.
+    /// Set for a change stream, which has no streams of groups either.
     var changes: ChangeStream?
     /// How many cursors wait for documents of this one, each for the next.
     var depth = 0
     /// A cursor serves one request at a time.
     var isBusy = false
-    /// Of a query: how many documents its limit leaves. See ``staysOpen(after:of:)``.
+    /// How many documents the query's limit leaves. See ``staysOpen(after:of:)``.
     var leftByLimit = 0
 
     /// - Parameter merging: the part of a pipeline that the streams feed.
@@ -126,14 +125,14 @@ final class RouterCursor: RouterPart {
 
     /// Whether nothing more will come, as far as is known without asking.
     var isFinished: Bool {
-        if heldBack != nil || laidDown != nil { return false }
+        if heldBack != nil || spilled != nil { return false }
         if let tail { return tail.isFinished }
         if let changes { return changes.isFinished }
-        if executor != nil { return made.isEmpty && wants == .nothing }
+        if executor != nil { return made.isEmpty && need == .nothing }
         return remaining == 0 || streams.allSatisfy { $0.isExhausted && $0.buffer.isEmpty }
     }
 
-    /// Whether it has parts of its query at work. Otherwise only groups have.
+    /// Whether the cursor holds parsed parts of its query. Otherwise only the groups do.
     var keepsQuery: Bool { executor != nil || shape != nil || tail != nil || changes != nil }
 
     /// Whether `getMore` waits for what is to come.
@@ -146,11 +145,11 @@ final class RouterCursor: RouterPart {
         return !isFinished || count == batchSize && leftByLimit > 0
     }
 
-    /// In which a pipeline was begun. What it joins later is read there too.
+    /// The transaction in which the cursor was opened. What its pipeline joins later is read in it too.
     var transaction: RouterTransaction?
-    /// At which a pipeline outside any transaction reads its own collection and those that it joins.
+    /// The snapshot at which a pipeline outside any transaction reads its own collection and those that it joins.
     var snapshot: RouterTransaction?
-    /// What is left of its command's `maxTimeMS`. The time in which it waits for its client does not count.
+    /// What is left of the command's `maxTimeMS`. The time in which the cursor waits for its client does not count.
     var nanosecondsLeft: UInt64?
 
     /// The cursors that are still open at groups.
@@ -174,7 +173,7 @@ final class RouterCursor: RouterPart {
     ///
     /// - Parameter batchSize: at most so many; nil for as many as a reply holds.
     func nextBatch(_ batchSize: Int?, _ context: CommandContext) async throws(QueryError) -> [Document] {
-        if let tail { return try await tail.nextBatch(batchSize, context.timeAlone) }
+        if let tail { return try await tail.nextBatch(batchSize, context.deadlineOnly) }
         if let changes { return try await changes.nextBatch(batchSize, context) }
         var context = context
         if let transaction { context.transaction = transaction }
@@ -185,7 +184,7 @@ final class RouterCursor: RouterPart {
         while batch.count < batchSize ?? .max {
             let wanted = batchSize.map { $0 - batch.count }
             let next =
-                if let ready = try nextAtHand() { ready } else {
+                if let ready = try nextBuffered() { ready } else {
                     try await nextDocument(wanted: wanted, context)
                 }
             guard let document = next else { break }
@@ -204,10 +203,10 @@ final class RouterCursor: RouterPart {
         return batch
     }
 
-    /// Looks every few documents whether the loop is wanted by others.
+    /// Yields if the time slice is over, and reads the clock only every few documents.
     private func yieldSometimes() async throws(QueryError) {
         steps += 1
-        guard steps >= Self.stepsBetweenLooks else { return }
+        guard steps >= Self.stepsBetweenYields else { return }
         steps = 0
         try await work.yield(since: &sliceBegan)
     }
@@ -218,25 +217,25 @@ final class RouterCursor: RouterPart {
             return document
         }
         guard let executor, let joins else { return try await nextMerged(wanted: wanted, context) }
-        while made.isEmpty, wants != .nothing {
+        while made.isEmpty, need != .nothing {
             try await work.yield(since: &sliceBegan)
             let input: MergeExecution.Input
-            switch wants {
-            case .turn, .nothing: input = .none
+            switch need {
+            case .timeSlice, .nothing: input = .none
             case .documents: input = try await nextInput(context)
             case .foreign(let query): input = try await answer(query, from: joins, context)
             }
             // A client's batch, and no more than that, so that nobody waits for what may never be asked for.
             let most = min(wanted ?? 1000, 1000)
-            let brief = try executor.advanceBriefly(input, most: most, steps: options.stepsAtOnce)
+            let inlineStep = try executor.advanceInline(input, most: most, steps: options.stepsAtOnce)
             let step =
-                if let brief { brief } else {
+                if let inlineStep { inlineStep } else {
                     try await work.offload(context) { () throws(QueryError) in
                         try executor.advance(input, most: most)
                     }
                 }
             made = step.documents[...]
-            wants = step.needs
+            need = step.needs
             closeForeign { !step.open.contains($0.number) }
         }
         return made.popFirst()
@@ -290,7 +289,7 @@ final class RouterCursor: RouterPart {
             try await yieldSometimes()
             guard let stream = try await nextStream(wanted: wanted, context) else { return nil }
             guard let document = take(from: stream) else { continue }
-            if let shaped = try shapeBriefly(document) { return shaped }
+            if let shaped = try shapeInline(document) { return shaped }
             return try await work.offload(context) { [shape] () throws(QueryError) in try shape?.apply(document) }
         }
         return nil
@@ -298,15 +297,15 @@ final class RouterCursor: RouterPart {
 
     /// The next document of the streams, if it takes no request to know which that is and nobody else waits; nil when
     /// it does, and at the end.
-    private func nextAtHand() throws(QueryError) -> Document? {
+    private func nextBuffered() throws(QueryError) -> Document? {
         guard executor == nil, heldBack == nil else { return nil }
-        while remaining != 0, steps < Self.stepsBetweenLooks {
-            let isHungry =
+        while remaining != 0, steps < Self.stepsBetweenYields {
+            let needsFetch =
                 order == nil
                 ? streams.first.map { $0.buffer.isEmpty } ?? true
                 : streams.contains { $0.buffer.isEmpty && !$0.isExhausted }
-            guard !isHungry, try makeKeysBriefly(), let stream = order == nil ? 0 : try smallestStream(),
-                let first = streams[stream].buffer.first, let shaped = skip > 0 ? first : try shapeBriefly(first)
+            guard !needsFetch, try makeKeysInline(), let stream = order == nil ? 0 : try smallestStream(),
+                let first = streams[stream].buffer.first, let shaped = skip > 0 ? first : try shapeInline(first)
             else { return nil }
             steps += 1
             if take(from: stream) != nil { return shaped }
@@ -315,7 +314,7 @@ final class RouterCursor: RouterPart {
     }
 
     /// Computes something of one document on the loop; nil when that takes too long.
-    private func briefly<Made>(_ work: () throws(QueryError) -> Made) throws(QueryError) -> Made? {
+    private func inline<Made>(_ work: () throws(QueryError) -> Made) throws(QueryError) -> Made? {
         let allowed = options.stepsAtOnce
         let meter = WorkMeter(steps: allowed)
         let (result, left) = meter.run { (Result(catching: work), meter.stepsLeft) }
@@ -323,18 +322,18 @@ final class RouterCursor: RouterPart {
         return meter.isSpent ? nil : try result.get()
     }
 
-    private func shapeBriefly(_ document: Document) throws(QueryError) -> Document? {
+    private func shapeInline(_ document: Document) throws(QueryError) -> Document? {
         guard let shape else { return document }
         guard shape.projection != nil else { return try shape.apply(document) }
-        return try briefly { () throws(QueryError) in try shape.apply(document) }
+        return try inline { () throws(QueryError) in try shape.apply(document) }
     }
 
     /// Makes the sort keys of those first documents that may have long arrays; false when one takes too long.
-    private func makeKeysBriefly() throws(QueryError) -> Bool {
+    private func makeKeysInline() throws(QueryError) -> Bool {
         guard let order else { return true }
         for index in streams.indices where streams[index].keys.isEmpty {
             guard let first = streams[index].buffer.first, first.byteCount > 1 << 10 else { continue }
-            guard let key = try briefly({ () throws(QueryError) in try order.totalKey(of: first) }) else {
+            guard let key = try inline({ () throws(QueryError) in try order.totalKey(of: first) }) else {
                 return false
             }
             streams[index].keys = [key]
@@ -366,11 +365,11 @@ final class RouterCursor: RouterPart {
         }
         // To know the smallest, every stream that has more must show its first.
         while true {
-            let hungry = streams.indices.filter { streams[$0].buffer.isEmpty && !streams[$0].isExhausted }
-            if hungry.isEmpty { break }
-            try await fill(hungry, wanted: wanted, context)
+            let drained = streams.indices.filter { streams[$0].buffer.isEmpty && !streams[$0].isExhausted }
+            if drained.isEmpty { break }
+            try await fill(drained, wanted: wanted, context)
         }
-        if try !makeKeysBriefly() {
+        if try !makeKeysInline() {
             for index in streams.indices where streams[index].keys.isEmpty {
                 guard let first = streams[index].buffer.first else { continue }
                 let key = try await work.offload(context) { () throws(QueryError) in try order.totalKey(of: first) }
@@ -394,16 +393,16 @@ final class RouterCursor: RouterPart {
 
     /// Asks the groups of some streams for their next batches.
     private func fill(_ indexes: [Int], wanted: Int?, _ context: CommandContext) async throws(QueryError) {
-        let resting = indexes.filter { streams[$0].laidDown != nil }
+        let resting = indexes.filter { streams[$0].spilled != nil }
         guard resting.isEmpty else {
             for index in resting {
-                let piece = try await streams[index].laidDown!.takePiece(by: work, context)
-                if piece.isEmpty { streams[index].laidDown = nil }
+                let piece = try await streams[index].spilled!.takePiece(by: work, context)
+                if piece.isEmpty { streams[index].spilled = nil }
                 streams[index].buffer = piece[...]
             }
             return
         }
-        // Enough for a share of what is wanted, not more than a merge should hold of each group at a time.
+        // Enough for what is wanted, and no more than a merge should hold of each group at a time.
         let size = min(1000, max(wanted ?? 1000, 16))
         let calls = indexes.map { index in
             GroupCall(
@@ -437,24 +436,24 @@ final class RouterCursor: RouterPart {
 
 // What a cursor holds while it waits for its client.
 extension RouterCursor {
-    /// A cursor may rest with so much, whatever others do.
-    private static let unnoticedBytes = 16 << 10
+    /// What an idle cursor may hold without a memory reservation.
+    private static let unaccountedBytesMax = 16 << 10
 
-    /// Puts what it has at hand out of memory, unless there is room for it with that of other cursors.
+    /// Reserves memory for the cursor's buffers while it is idle, or spills them if the reservation is refused.
     func rest() async throws(QueryError) {
         let held =
             streams.reduce(0) { $0 + $1.buffer.byteCount } + made.byteCount + (heldBack?.byteCount ?? 0)
             + (executor?.heldBytes ?? 0)
-        guard held > Self.unnoticedBytes, tail == nil, let memory = options.queryMemory else { return }
+        guard held > Self.unaccountedBytesMax, tail == nil, let memory = options.queryMemory else { return }
         if memory.mayRest(held) {
             restingBytes = held
             return
         }
         guard let store = owner.spill else { return }
-        for index in streams.indices where !streams[index].buffer.isEmpty && streams[index].laidDown == nil {
-            let laidDown = try await RestingDocuments.make(of: streams[index].buffer, in: store, by: work)
-            guard let laidDown else { continue }
-            streams[index].laidDown = laidDown
+        for index in streams.indices where !streams[index].buffer.isEmpty && streams[index].spilled == nil {
+            let spilled = try await SpilledDocuments.make(of: streams[index].buffer, in: store, by: work)
+            guard let spilled else { continue }
+            streams[index].spilled = spilled
             streams[index].buffer = []
             streams[index].keys = []
         }
@@ -462,43 +461,44 @@ extension RouterCursor {
             try await work.offload(.endless) { () throws(QueryError) in try executor.rest(in: store) }
         }
         let next = (heldBack.map { [$0] } ?? []) + made
-        guard !next.isEmpty, let documents = try await RestingDocuments.make(of: next[...], in: store, by: work)
+        guard !next.isEmpty, let documents = try await SpilledDocuments.make(of: next[...], in: store, by: work)
         else { return }
-        laidDown = (documents, heldBack != nil)
+        spilled = (documents, heldBack != nil)
         heldBack = nil
         made = []
     }
 
-    /// Takes back what it is to give first. The rest of the streams is read as it is needed.
+    /// Releases the reservation, and reads back the spilled results that come first. The rest of the streams is read as
+    /// it is needed.
     fileprivate func wake() async throws(QueryError) {
         options.queryMemory?.endRest(restingBytes)
         restingBytes = 0
-        guard let (documents, hasHeldBack) = laidDown else { return }
+        guard let (documents, hasHeldBack) = spilled else { return }
         var next: [Document] = []
         while true {
             let piece = try await documents.takePiece(by: work, .endless)
             if piece.isEmpty { break }
             next += piece
         }
-        laidDown = nil
+        spilled = nil
         if hasHeldBack { heldBack = next.removeFirst() }
         made = next[...]
     }
 }
 
-/// Documents of a cursor that rests, outside of memory. They are written and read on other threads than the router's.
-final class RestingDocuments: Sendable {
+/// The documents of an idle cursor in the spill store. They are written and read on other threads than the router's.
+final class SpilledDocuments: Sendable {
     private let documents: Mutex<LaidDownDocuments>
 
     private init(_ documents: sending LaidDownDocuments) { self.documents = Mutex(documents) }
 
-    /// - Returns: nil when there is no room for them.
+    /// - Returns: nil when the store has no free space.
     static func make(
         of documents: ArraySlice<Document>, in store: any SpillStore, by work: Offloader
-    ) async throws(QueryError) -> RestingDocuments? {
-        try await work.offload(isBounded: true, .endless) { () throws(QueryError) -> RestingDocuments? in
+    ) async throws(QueryError) -> SpilledDocuments? {
+        try await work.offload(isBounded: true, .endless) { () throws(QueryError) -> SpilledDocuments? in
             guard let documents = LaidDownDocuments(documents, in: store) else { return nil }
-            return RestingDocuments(documents)
+            return SpilledDocuments(documents)
         }
     }
 
@@ -511,10 +511,6 @@ final class RestingDocuments: Sendable {
             }.get()
         }
     }
-}
-
-extension ArraySlice<Document> {
-    fileprivate var byteCount: Int { reduce(0) { $0 + $1.byteCount } }
 }
 
 /// A cursor over another collection and the stage's query that it answers.

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// A tailable cursor over a capped collection: it stays open at the end, where more may come.
 ///

@@ -1,5 +1,5 @@
+import CairnBSON
 import CairnSecurity
-import CairnQuery
 
 extension RoutedCommand {
     /// The commands that make, change, list and drop collections.

@@ -81,7 +81,7 @@ struct Definitions: CatalogClient {
         return ["dropped": .text(command.database), "ok": 1.0]
     }
 
-    /// Each is a request to every group.
+    /// The collections of one round of `dropDatabase`. Each costs a request to every group.
     private static let droppedAtOnce = 16
 
     /// `renameCollection`, over databases too: the documents stay where they are, under the same number.

@@ -1,16 +1,15 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 import CairnSecurity
 
 /// The commands that list databases, collections and indexes.
-struct Listings: CatalogClient {
+package struct Listings: CatalogClient {
     let catalog: Catalog
     let cursors: Cursors
     let reports: Reports
 
     /// The full names of all collections and views.
-    func collectionNames(patience: UInt64) async throws(QueryError) -> Set<String> {
+    package func collectionNames(patience: UInt64) async throws(QueryError) -> Set<String> {
         let entries = try await store.entries(
             CatalogSelection(), CommandContext(deadline: clock.nanoseconds + patience))
         return try await work.offloadIfMany(entries.count) {

@@ -28,7 +28,7 @@ public final class IndexBuildTable {
     private var last = 0
 
     /// The builds that are under way on a collection, the oldest first.
-    public func builds(on namespace: String) -> [Progress] {
+    public func progress(on namespace: String) -> [Progress] {
         builds.sorted { $0.key < $1.key }.map(\.value).filter { $0.namespace == namespace }
     }
 

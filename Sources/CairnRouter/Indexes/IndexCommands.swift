@@ -1,5 +1,5 @@
+import CairnBSON
 import CairnSecurity
-import CairnQuery
 
 extension RoutedCommand {
     /// The commands that make, list and drop indexes, and their plans.
@@ -37,12 +37,12 @@ extension RoutedCommand {
                 ],
                 help: "forgets which indexes served a collection's queries best", effect: .administers,
                 access: .collection([.planCacheWrite]))
-        ) { (router, command) throws(QueryError) in try await router.statistics.clearPlanCaches(command) },
+        ) { (router, command) throws(QueryError) in try await router.reports.clearPlanCaches(command) },
         RoutedCommand(
             CommandSpecification(
                 [CommandField("planCacheListFilters", .string)],
                 help: "lists index filters, of which there are none", effect: .reads,
                 access: .collection([.planCacheIndexFilter]))
-        ) { (router, command) throws(QueryError) in try router.statistics.planFilters(command) },
+        ) { (router, command) throws(QueryError) in try router.reports.planFilters(command) },
     ]
 }

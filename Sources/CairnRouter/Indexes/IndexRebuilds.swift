@@ -2,32 +2,19 @@ import CairnBSON
 import CairnProtocol
 import CairnQuery
 
-// Indexes whose entries depend on a build's rules (``IndexDescriptor/rules``). Any node may come to lead a group, so
-// new rules are taken only once all nodes have them.
+// Indexes whose entries depend on a build's rules (``IndexDescriptor/rules``).
 extension CatalogStore {
-    /// The version of the collation rules that all nodes have; nil while they are upgraded one by one.
-    ///
-    /// - Parameter collations: those that are about to be stored.
-    /// - Throws: code 117 when a node of an earlier build might not be able to read one of them.
-    func sharedRules(storing collations: [Document], _ context: CommandContext) async throws(QueryError) -> String? {
+    /// The version of the collation rules for a new index: that of the nodes, or this router's while theirs differ.
+    func sharedRules(_ context: CommandContext) async throws(QueryError) -> String {
         let reply = try await ask(.members, CatalogCollections.collections, context)
-        if let version = MembersReply(reply.body).sharedRules { return version }
-        for given in collations {
-            guard let collation = try Collation.parse(given), collation.former == nil else { continue }
-            throw QueryError(
-                .conflictingOperationInProgress,
-                "the collation \(brief: given) can be stored once all nodes run the same build: finish the upgrade "
-                    + "first"
-            )
-        }
-        return nil
+        return MembersReply(reply.body).sharedRules ?? Collation.rulesVersion
     }
 }
 
 extension Indexes {
     /// Replaces indexes by ones of this build's rules while clients use the collection. Each step can be repeated, by
     /// any number of nodes at once.
-    func rebuild(_ outdated: [IndexID], of collection: CollectionDescriptor) async throws(QueryError) {
+    package func rebuild(_ outdated: [IndexID], of collection: CollectionDescriptor) async throws(QueryError) {
         let namespace = Namespace(collection)
         func change(_ step: (inout CollectionDescriptor) -> Void) async throws(QueryError) -> CollectionDescriptor {
             guard let entry = try await catalog.settledEntry(namespace, caller.ownStep), entry.state == .ready else {

@@ -11,7 +11,7 @@ import CairnQuery
 ///
 /// A unique index can only be kept by one group. A sharded collection gathers in one when such an index is asked
 /// for: a copy that has the index takes its place (``Copier/replaceByCopy(_:for:shape:)``).
-struct Indexes: CatalogClient {
+package struct Indexes: CatalogClient {
     let catalog: Catalog
     let copier: Copier
 
@@ -37,7 +37,7 @@ struct Indexes: CatalogClient {
                 throw QueryError(.badValue, "The _id index must have the same collation as the collection.")
             }
         }
-        let rules = try await store.sharedRules(storing: wanted.compactMap(\.collation), context)
+        let rules = try await store.sharedRules(context)
         let needsOneGroup = wanted.contains(where: \.needsOneGroup)
 
         var createdCollection = false
@@ -77,7 +77,7 @@ struct Indexes: CatalogClient {
     ///
     /// - Returns: how many indexes there were, and the collection with the new ones.
     private func declare(
-        _ wanted: [IndexDescriptor], _ rules: String?, in namespace: Namespace, within transaction: RouterTransaction,
+        _ wanted: [IndexDescriptor], _ rules: String, in namespace: Namespace, within transaction: RouterTransaction,
         _ context: CommandContext
     ) async throws(QueryError) -> (before: Int, CollectionDescriptor) {
         guard let current = try await catalog.collection(namespace, context) else { throw .stale }
@@ -101,12 +101,12 @@ struct Indexes: CatalogClient {
     /// - Returns: how many indexes there were, and those that are wanted as they are now. After a copy they are filled
     ///   already.
     private func declare(
-        _ wanted: [IndexDescriptor], _ rules: String?, in namespace: Namespace, for command: CommandContext
+        _ wanted: [IndexDescriptor], _ rules: String, in namespace: Namespace, for command: CommandContext
     ) async throws(QueryError) -> (before: Int, CollectionDescriptor, [IndexDescriptor]) {
         var before = 0
         var isCopied = false
         var indexes: [IndexDescriptor] = []
-        return try await caller.repeatingWhileStale(command.unhurried) { (_) async throws(QueryError) in
+        return try await caller.repeatingWhileStale(command.withoutDefaultDeadline) { (_) async throws(QueryError) in
             try await copier.replaceByCopy(namespace, for: command) { (current) throws(QueryError) in
                 let planned = try Self.adding(wanted, rules, to: current)
                 guard planned.needsOneGroup else { return nil }
@@ -136,7 +136,7 @@ struct Indexes: CatalogClient {
     ///
     /// - Returns: also whether one of the new ones can only be kept by one group, and there are several.
     private static func adding(
-        _ wanted: [IndexDescriptor], _ rules: String?, to current: CollectionDescriptor
+        _ wanted: [IndexDescriptor], _ rules: String, to current: CollectionDescriptor
     ) throws(QueryError) -> (descriptor: CollectionDescriptor, indexes: [IndexDescriptor], needsOneGroup: Bool) {
         var new = current
         var indexes: [IndexDescriptor] = []
@@ -154,7 +154,7 @@ struct Indexes: CatalogClient {
                 throw QueryError(.cannotCreateIndex, "add index fails, too many indexes for \(current.namespace)")
             }
             index = IndexSpecification.resolved(index, in: new)
-            indexes.append(new.add(rules.map(index.underRules) ?? index))
+            indexes.append(new.add(index.underRules(collations: rules)))
         }
         return (new, indexes, needsOneGroup)
     }

@@ -1,20 +1,19 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// How a copy differs from its original, whose place it takes.
 struct CopyShape {
     var options: Document
     var indexes: [IndexDescriptor]
-    /// Whether it is the same collection to clients, which know it by its UUID.
+    /// Whether the copy is the same collection to clients, which know it by its UUID.
     var keepsIdentity: Bool
     /// Whether the order of the documents counts, so that they are copied in it while no client writes.
     var keepsOrder = false
-    /// Whether it is over all groups, and not in one.
+    /// Whether the copy is over all groups, and not in one.
     var isSharded = false
-    /// Whether it is made without a client's asking, and must not be in any one's way: changes of the collection in the
-    /// catalog go first, as do updates of many documents, and the copy is given up when it does not keep up with what
-    /// is written.
+    /// Whether the copy is made without a client's asking, and must not be in any one's way: changes of the collection
+    /// in the catalog go first, as do updates of many documents, and the copy is given up when it does not keep up with
+    /// what is written.
     var yields = false
 }
 
@@ -28,13 +27,13 @@ struct CopyShape {
 ///
 /// Cursors that are open on the original end with error 175 (QueryPlanKilled), as when a collection is dropped. Except
 /// where the copy is sharded: then the original stays until no cursor can be left.
-struct Copier: CatalogClient {
+package struct Copier: CatalogClient {
     let catalog: Catalog
     let reader: GroupReader
     let pipelines: Pipelines
     let writes: Writes
     /// Shows how far the indexes are that copies and ``Indexes`` fill.
-    let builds: IndexBuildTable
+    package let builds: IndexBuildTable
 
     /// - Parameters:
     ///   - command: only its client's limit ends the copy.
@@ -61,7 +60,7 @@ struct Copier: CatalogClient {
         of namespace: Namespace, for command: CommandContext,
         _ shape: (CollectionDescriptor) throws(QueryError) -> CopyShape?
     ) async throws(QueryError) -> (CatalogEntry, CopyShape)? {
-        try await caller.repeatingWhileStale(command.unhurried) { (_) async throws(QueryError) in
+        try await caller.repeatingWhileStale(command.withoutDefaultDeadline) { (_) async throws(QueryError) in
             guard let current = try await catalog.changeable(namespace, for: command) else {
                 throw QueryError(.namespaceNotFound, "source collection \(namespace) does not exist")
             }
@@ -91,7 +90,7 @@ private final class CollectionCopying: CatalogClient {
     private let shape: CopyShape
     private let command: CommandContext
     private let lease: CatalogLease
-    /// As the catalog has it by now.
+    /// The original's entry, as the catalog has it by now.
     private var original: CatalogEntry
 
     init(_ copier: Copier, original: CatalogEntry, shape: CopyShape, for command: CommandContext) {

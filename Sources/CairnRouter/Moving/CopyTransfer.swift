@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 
 /// Carries what the groups of a collection have into its copy, and keeps the copy up with them.
 ///
@@ -21,22 +20,22 @@ import CairnQuery
 /// before is not carried out again when its client, or a router, repeats it after the copy has taken the collection's
 /// place.
 final class CopyTransfer: RouterPart {
-    /// Rounds with clients at work. Each has as much to carry as was written during the one before.
+    /// The most rounds while clients write. Each has as much to carry as was written during the one before.
     private static let roundsMax = 10
-    /// After so many of them there is quiet, if it will be short.
+    /// After so many rounds the groups are quiesced, if the next round will be short.
     private static let roundsBeforeQuiet = 3
-    /// So many make way for clients, which takes longer; those after them have to catch up.
-    private static let patientRoundsMax = 2
+    /// So many rounds run as background work, which takes longer; later rounds have to catch up.
+    private static let backgroundRoundsMax = 2
     /// A round that took no longer is followed by one in quiet.
     private static let quietRoundNanosecondsMax: UInt64 = 5_000_000_000
-    /// For how long there may be quiet; routers are patient for longer (``RouterOptions/staleRetriesMax``).
+    /// For how long groups may be quiesced; routers retry for longer (``RouterOptions/staleRetriesMax``).
     private static let quietNanosecondsMax: UInt64 = 10_000_000_000
     /// How long to wait for the end of statements that are under way.
     private static let quietPatienceNanoseconds: UInt64 = 5_000_000_000
-    /// So few changes may wait for the end, when writes wait for them; or so many as were carried in this time.
+    /// The last round blocks writes. It may begin after a round of no more changes, or of no more time, than these.
     private static let changesMax = 1_000
     private static let shortWaitNanoseconds: UInt64 = 200_000_000
-    /// When there are always more, writes wait for so long at most.
+    /// How long the last round may block writes when the rounds never get that short.
     private static let waitNanosecondsMax: UInt64 = 1_000_000_000
     /// How often the cursors that keep the versions are opened anew.
     private static let retentionNanoseconds: UInt64 = 15_000_000_000
@@ -54,9 +53,9 @@ final class CopyTransfer: RouterPart {
     /// The versions that are kept, with the cursors that keep them.
     private var kept: [(version: Version, cursors: [CursorStream])] = []
     private var keptSince: UInt64 = 0
-    /// When the groups were asked for quiet first; nil before.
+    /// When the groups were first asked to quiesce; nil before.
     private var quietSince: UInt64?
-    /// Whether clients go first.
+    /// Whether the round's writes are background work, which gives way to clients.
     private var makesWay = false
     private var builds: [Int] = []
 
@@ -79,7 +78,7 @@ final class CopyTransfer: RouterPart {
         }
     }
 
-    /// To be called once, whatever became of it.
+    /// Releases what the transfer holds. To be called once, after success or failure.
     func end() {
         for build in builds { progress.end(build) }
         for (_, cursors) in kept { caller.close(cursors) }
@@ -98,7 +97,7 @@ final class CopyTransfer: RouterPart {
         var took = UInt64.max
         for number in 1...Self.roundsMax {
             if quietSince != nil { try await quiesce() }
-            makesWay = number <= Self.patientRoundsMax && quietSince == nil
+            makesWay = number <= Self.backgroundRoundsMax && quietSince == nil
             let began = clock.nanoseconds
             let versions = try await caller.agreedVersions(of: source.groups, for: source.id, context)
             // Without a common clock there is no moment at which values are unique, so that everything waits for the
@@ -165,16 +164,16 @@ final class CopyTransfer: RouterPart {
 
     // MARK: - Pages
 
-    private func carry(_ share: CopyShare, to version: Version?) async throws(QueryError) -> Int {
+    private func carry(_ kind: CopyShare, to version: Version?) async throws(QueryError) -> Int {
         var unread: [(chunk: ChunkReference, resume: Binary?)] = owners.map { ($0, nil) }
         var pages: [[Document]] = []
         var carried = 0
         while !unread.isEmpty || !pages.isEmpty {
             try context.checkInterruption()
-            try await keepOn()
-            let reads = unread.map { call(share, to: version, of: $0.chunk, resume: $0.resume) }
+            try await renewKeptVersions()
+            let reads = unread.map { call(kind, to: version, of: $0.chunk, resume: $0.resume) }
             let stamps = pages.map { _ in caller.takeSession() }
-            let writes = zip(pages, stamps).flatMap { self.writes(of: $0, share, $1) }
+            let writes = zip(pages, stamps).flatMap { self.writes(of: $0, kind, $1) }
             let results = await caller.ask(reads + writes, context)
             for stamp in stamps { caller.giveBack(stamp) }
             for result in results[reads.count...] {
@@ -185,7 +184,7 @@ final class CopyTransfer: RouterPart {
             for ((chunk, _), result) in zip(unread, results) {
                 let page = try reply(result)
                 let step = StepReply(page.body)
-                if share == .documents, reached == nil {
+                if kind == .documents, reached == nil {
                     for build in builds { progress.note(step, of: chunk.group, build) }
                 }
                 carried += page.documents.count
@@ -198,16 +197,16 @@ final class CopyTransfer: RouterPart {
     }
 
     private func call(
-        _ share: CopyShare, to version: Version?, of chunk: ChunkReference, resume: Binary?
+        _ kind: CopyShare, to version: Version?, of chunk: ChunkReference, resume: Binary?
     ) -> GroupCall {
-        let body = CopyBody(reading: share, since: reached, resume: resume)
+        let body = CopyBody(reading: kind, since: reached, resume: resume)
         var call = GroupCall(.changes, to: chunk, of: source, body: body.document)
         call.request.readVersion = version
         return call
     }
 
     /// What the copy's groups are sent of a page.
-    private func writes(of page: [Document], _ share: CopyShare, _ stamp: SessionStamp) -> [GroupCall] {
+    private func writes(of page: [Document], _ kind: CopyShare, _ stamp: SessionStamp) -> [GroupCall] {
         func toOwners(_ operation: GroupOperation, _ body: Document, by owner: (Document) -> ChunkReference)
             -> [GroupCall]
         {
@@ -215,16 +214,16 @@ final class CopyTransfer: RouterPart {
                 GroupCall(operation, to: chunk, of: copy, body: body, documents: documents).numbered(stamp)
             }
         }
-        switch share {
+        switch kind {
         case .documents:
             let body = WriteBody(bypassesValidation: true, makesWay: makesWay).document
             return toOwners(.insert, body) { ShardKey.owner(of: $0["_id"] ?? .null, in: copy) }
         case .keys:
-            let body = CopyBody(adopting: share, makesWay: makesWay).document
+            let body = CopyBody(adopting: kind, makesWay: makesWay).document
             return toOwners(.adopt, body) { copy.owner(ofSlot: CopyShare.slot(ofKey: $0)) }
         case .sessions:
             // Any group may be asked for what a session did.
-            let body = CopyBody(adopting: share, makesWay: makesWay).document
+            let body = CopyBody(adopting: kind, makesWay: makesWay).document
             return copy.owners.map { GroupCall(.adopt, to: $0, of: copy, body: body, documents: page) }
         }
     }
@@ -261,7 +260,7 @@ final class CopyTransfer: RouterPart {
     }
 
     /// Opens the cursors anew now and then: groups close those that nobody uses, and may have other leaders by now.
-    private func keepOn() async throws(QueryError) {
+    private func renewKeptVersions() async throws(QueryError) {
         guard !kept.isEmpty, clock.nanoseconds - keptSince > Self.retentionNanoseconds else { return }
         try await keep(kept.map(\.version))
     }

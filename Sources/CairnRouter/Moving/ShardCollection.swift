@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// Sharding a collection that began whole in one group: on a client's request, or because it has outgrown the group.
 extension Copier {
@@ -66,7 +65,7 @@ extension Copier {
     ///
     /// - Returns: false when it is not to be sharded any more.
     /// - Throws: code 117 when clients were in the way; it may be tried again later.
-    func shard(_ outgrown: CollectionDescriptor) async throws(QueryError) -> Bool {
+    package func shard(_ outgrown: CollectionDescriptor) async throws(QueryError) -> Bool {
         let namespace = Namespace(outgrown)
         let entry = try await catalog.settledEntry(namespace, caller.ownStep)
         // What `$out` fills is not to be changed before it has its name.

@@ -1,26 +1,25 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// A pipeline and its options: a client's `aggregate`, or what the router has made of another command.
 struct AggregateArguments {
     var stages: [Document]
-    /// Values, no expressions: the groups take them as they are.
+    /// The evaluated `let`, which the groups take as it is.
     var variables: Document?
     var hint: Value?
     var batchSize: Int?
     var collation: Document?
-    /// As MongoDB's `allowDiskUseByDefault` has it.
+    /// Whether stages may spill; true by default, as MongoDB's `allowDiskUseByDefault` is.
     var allowsDiskUse = true
     /// Whether a client is given the results, and no stage of another pipeline.
     var isAnswer = true
-    /// Whether it is a client's command with only the fields that the fast path obeys.
+    /// Whether these are of a client's command with only the fields that the fast path obeys.
     var isPlain = false
 
-    /// Of the parts that may be long.
+    /// The bytes of the parts that a client can make long.
     var byteCount: Int { stages.byteCount + (variables?.byteCount ?? 0) }
 
-    /// What a group is asked.
+    /// The body of the request to one group.
     func groupBody(_ stages: [Document], isWhole: Bool, joining joined: [CollectionDescriptor]) -> Document {
         // Documents on their way into a merge are not what the client counts.
         let size = isWhole ? batchSize ?? 101 : 1000
@@ -76,7 +75,8 @@ extension AggregateArguments {
         "$sortByCount", "$replaceRoot", "$replaceWith", "$bucket", "$bucketAuto", "$redact", "$sample",
     ]
 
-    /// The collections in which it looks up equal fields, by a glance at its stages; nil when one may need a router.
+    /// The collections in which the pipeline looks up equal fields, by a glance at its stages; nil when one may need a
+    /// router.
     var plainJoins: Set<String>? {
         var joined: Set<String> = []
         for stage in stages {

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 extension Reads {
     /// `dataSize`: bytes and number of a collection's documents, all of them or those between two keys.

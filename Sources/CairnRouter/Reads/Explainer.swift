@@ -221,7 +221,7 @@ private struct ExplainedCommand {
     let name: String
     var arguments: Document
     let verbosity: String
-    /// Of an aggregation.
+    /// The parsed pipeline of an `aggregate`; nil for other commands.
     var pipeline: Pipeline?
 
     /// How a pipeline is divided between that many groups and the router; nil when one group does all of it, and for

@@ -8,7 +8,7 @@ struct FindCommand {
     /// Whether the cursor stays open at the end of a capped collection, and waits there for more.
     private(set) var isTailable = false
     private(set) var awaitsData = false
-    /// Whether it has only the fields that the fast path obeys.
+    /// Whether the command has only the fields that the fast path obeys.
     private(set) var isPlain = true
 
     init(_ query: FindBody) { self.query = query }
@@ -69,8 +69,9 @@ struct FindCommand {
         }
     }
 
-    /// Whether it takes for granted what the router would refuse by this descriptor, but perhaps not by a newer one: an
-    /// index, or a capped collection, that came to be through another router. Only groups would notice that.
+    /// Whether the command takes for granted what the router would refuse by this descriptor, but perhaps not by a
+    /// newer one: an index, or a capped collection, that came to be through another router. Only groups would notice
+    /// that.
     func isAhead(of descriptor: CollectionDescriptor) -> Bool {
         if isTailable, descriptor.cappedLimits == nil { return true }
         guard query.minimum ?? query.maximum != nil, case .string(let name)? = query.hint, name != "_id_" else {
@@ -101,7 +102,7 @@ extension FindBody {
         return limit > 0 && !overflow ? needed : 0
     }
 
-    /// Of the parts that may be long.
+    /// The bytes of the parts that a client can make long.
     var byteCount: Int { filter.byteCount + (projection?.byteCount ?? 0) + (variables?.byteCount ?? 0) }
 
     /// The query's mistakes, when there is no collection whose groups would find them.
@@ -132,22 +133,22 @@ extension FindBody {
         return try Projection(parsing: projection, context: environment)
     }
 
-    /// What a group is asked.
+    /// The body of the request to one group.
     ///
-    /// - Parameter share: how many documents are asked for, all at once; nil for what the query says.
-    func groupBody(isMerged: Bool, withoutProjection: Bool, share: Int? = nil) -> Document {
+    /// - Parameter quota: how many documents are asked for, all at once; nil for what the query says.
+    func groupBody(isMerged: Bool, withoutProjection: Bool, quota: Int? = nil) -> Document {
         var body = self
         if withoutProjection { (body.projection, body.keepsDocuments) = (nil, returnsKey) }
         if isMerged {
-            (body.skip, body.limit, body.isSingleBatch) = (0, share ?? neededOfEach, false)
+            (body.skip, body.limit, body.isSingleBatch) = (0, quota ?? neededOfEach, false)
             // A merge needs something of everyone at once, also when the client wants an empty first batch.
-            body.batchSize = share ?? batchSize.flatMap { $0 == 0 ? nil : max($0 &+ skip, 0) }
+            body.batchSize = quota ?? batchSize.flatMap { $0 == 0 ? nil : max($0 &+ skip, 0) }
         }
         body.batchSize = body.batchSize.map { min($0, 10_000) }
         return body.document
     }
 
-    /// What one node is asked for the whole result.
+    /// The body of a joint read, which asks one node for the whole result.
     var wholeBody: Document {
         var whole = self
         whole.batchSize = nil

@@ -5,8 +5,8 @@ import CairnQuery
 
 /// A `find` or `aggregate` on some chunks of a collection, with what is asked on each way of a ``ReadRoute``.
 struct GroupRead {
-    /// The first documents in an order, of which each chunk is asked for `count`.
-    struct Share {
+    /// A first try for the top `needed` documents of an order, which asks each chunk for only `count`.
+    struct Quota {
         let body: @Sendable () -> Document
         let count: Int
         let needed: Int
@@ -16,16 +16,15 @@ struct GroupRead {
     let operation: GroupOperation
     let targets: Targets
     let descriptor: CollectionDescriptor
-    /// What each chunk is asked for all that it may have to give.
+    /// Makes the request that asks a chunk for all that it may have to give.
     let body: @Sendable () -> Document
-    /// What one node is asked for the whole result.
+    /// The request that asks one node for the whole result.
     var jointRequest: GroupRequest?
-    var share: Share?
-    /// About how long the query is.
+    var quota: Quota?
+    /// The approximate size of the query, which decides whether copying it is offloaded.
     var byteCount = 0
     /// Whether the router joins other collections with what the chunks give, so that all need one snapshot.
     var isJoinedByRouter = false
-
 }
 
 /// Starts reads at the groups by the ways of a ``ReadRoute``, and remembers which ways were worth a try.
@@ -81,7 +80,7 @@ final class GroupReader: RouterPart {
                 completion(FastPathOutcome(of: command, failingWith: error, context))
             }
         }
-        // It may have been answered already.
+        // There is nothing to cancel if the group has answered already.
         if let giveUp { cancellation?.action = giveUp }
     }
 
@@ -101,7 +100,7 @@ final class GroupReader: RouterPart {
             cancellation?.action = nil
             do throws(QueryError) {
                 let (documents, outcome) = try result.jointOutcome()
-                ReadRoute.note(outcome, ofJoint: request, now: clock.nanoseconds, &memory)
+                if outcome == .nodeFailed { memory.joint.doubt(now: clock.nanoseconds) }
                 guard outcome == .answered else { throw .stale }
                 completion(
                     .reply(Reply.cursor(id: 0, namespace: namespace.description, batch: documents, isFirst: true)))
@@ -124,7 +123,7 @@ final class GroupReader: RouterPart {
     ) async throws(QueryError) -> (streams: [CursorStream], isJoint: Bool, snapshot: RouterTransaction?) {
         let facts = ReadRoute.Read(
             collection: read.descriptor.id, chunkCount: read.targets.chunks.count, jointRequest: read.jointRequest,
-            hasShare: read.share != nil, hasVersion: context.readVersion != nil || context.transaction != nil)
+            hasQuota: read.quota != nil, hasVersion: context.readVersion != nil || context.transaction != nil)
         var route = ReadRoute(facts, in: surroundings, now: clock.nanoseconds, &memory, random: caller.random)
         var (context, snapshot) = (context, RouterTransaction?.none)
         while true {
@@ -136,8 +135,8 @@ final class GroupReader: RouterPart {
             let (streams, outcome) =
                 switch way {
                 case .joint(let node): try await askJointly(read.jointRequest!, at: node, context)
-                case .each(let moment, let isShare):
-                    try await askEach(read, isShare ? read.share : nil, at: moment, context)
+                case .each(let moment, let usesQuota):
+                    try await askEach(read, usesQuota ? read.quota : nil, at: moment, context)
                 }
             route.note(outcome, now: clock.nanoseconds, &memory)
             if outcome == .answered {
@@ -155,9 +154,9 @@ final class GroupReader: RouterPart {
     // MARK: - Each chunk
 
     private func askEach(
-        _ read: GroupRead, _ share: GroupRead.Share?, at moment: ReadRoute.Moment, _ context: CommandContext
+        _ read: GroupRead, _ quota: GroupRead.Quota?, at moment: ReadRoute.Moment, _ context: CommandContext
     ) async throws(QueryError) -> ([CursorStream], ReadRoute.Outcome) {
-        let makeBody = share?.body ?? read.body
+        let makeBody = quota?.body ?? read.body
         var calls = await work.calls(read.operation, to: read.targets, of: read.descriptor, copying: read.byteCount) {
             var body = ReadBody(makeBody())
             if moment == .settled { body.askForSettledVersion() }
@@ -177,20 +176,20 @@ final class GroupReader: RouterPart {
             if moment == .settled, !ReadVersions.areOneMoment(replies.map { CursorReply($0.body) }) {
                 return (streams, .momentsDiffer)
             }
-            guard let share else { return (streams, .answered) }
+            guard let quota else { return (streams, .answered) }
             var sliceBegan = clock.nanoseconds
             for place in streams.indices {
                 streams[place] = try await work.offloadIfLong(context) {
-                    [stream = streams[place], order = share.order] () throws(QueryError) in
+                    [stream = streams[place], order = quota.order] () throws(QueryError) in
                     var stream = stream
                     try stream.makeKeys(order)
                     return stream
                 }
                 try await work.yield(since: &sliceBegan)
             }
-            return (streams, streams.suffice(for: share.needed, share: share.count) ? .answered : .sharesTooSmall)
+            return (streams, streams.suffice(for: quota.needed, quota: quota.count) ? .answered : .quotasTooSmall)
         } catch {
-            // Those that did open a cursor will not be asked again.
+            // The groups that did open a cursor will not be asked again.
             caller.close(streams)
             throw error
         }
@@ -226,14 +225,14 @@ final class GroupReader: RouterPart {
 
     // MARK: - One node
 
-    /// How long a node may take. It answers or refuses much sooner; one that is gone does neither.
+    /// How long a joint read may take. A node answers or refuses much sooner; one that is gone does neither.
     private static let jointReadNanoseconds: UInt64 = 1_000_000_000
-    /// Documents of an answer; what has more is read through cursors.
+    /// The most documents of a joint read; a larger result is read through cursors.
     private static let jointDocumentsMax: Int64 = 1_000
 
     /// - Parameters:
     ///   - body: as for one group that has everything.
-    ///   - byteCount: that it has at least. A long one is not even made.
+    ///   - byteCount: a lower bound of the size of `body`. A long body is not even made.
     /// - Returns: nil when the body is too long to be a short query's.
     func jointRequest(
         _ operation: GroupOperation, _ body: @autoclosure () -> Document, copying byteCount: Int, on groups: [GroupID],

@@ -25,7 +25,7 @@ final class Pipelines: CatalogClient {
 
     /// Parses what a client sent, which may be long.
     ///
-    /// - Parameter merge: the router's part of it, to parse in the place of the whole.
+    /// - Parameter merge: the router's part of the pipeline, to parse in the place of the whole.
     func parse(
         _ arguments: AggregateArguments, merge: [Document]? = nil, _ collation: Collation?, _ context: CommandContext
     ) async throws(QueryError) -> Pipeline {
@@ -128,7 +128,7 @@ final class Pipelines: CatalogClient {
             () throws(QueryError) in
             (try pipeline.leading().filter.source, try pipeline.split(over: descriptor))
         }
-        // All are sent the same pipeline, whatever `_id`s it lists.
+        // All chunks are sent the same pipeline, whatever `_id`s it lists.
         let targets = Targets(try await work.targets(for: filter, in: descriptor, collation, context).chunks)
         let groups = targets.groups
         // What the router remembers of the joined collections may be what a group has refused.

@@ -1,5 +1,5 @@
+import CairnBSON
 import CairnSecurity
-import CairnQuery
 
 // A field that Cairn cannot obey is declared all the same: the command that meets it says so, which is more use than
 // "unknown". That holds for all declarations; their fields are those that MongoDB 8 documents.

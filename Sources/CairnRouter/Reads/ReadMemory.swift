@@ -9,20 +9,13 @@ struct ReadMemory {
 
 /// Which node is asked for several groups together, and when none is.
 struct JointReads {
-    /// Queries that turned out to be too long for it.
-    private var shapes = LongShapes()
     /// Until when nobody is asked, because somebody could not answer.
     private var pausedUntil: UInt64 = 0
     private var choice: (layout: UInt64, groups: [GroupID], node: NodeID?)?
 
     private static let pauseNanoseconds: UInt64 = 1_000_000_000
 
-    /// Whether the query is worth a try. To be asked once for each.
-    mutating func mayTry(_ request: GroupRequest, now: UInt64) -> Bool {
-        now >= pausedUntil && shapes.isWorthTrying(request)
-    }
-
-    mutating func note(_ request: GroupRequest, wasShort: Bool) { shapes.note(request, wasShort: wasShort) }
+    func mayTry(now: UInt64) -> Bool { now >= pausedUntil }
 
     /// The node could not answer: after a while another one is asked, if there is one.
     mutating func doubt(now: UInt64) {

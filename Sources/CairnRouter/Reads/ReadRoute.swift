@@ -7,7 +7,7 @@ import CairnProtocol
 ///
 /// 1. *Joint*: one node that has replicas of all groups gives the whole result. Most queries are short, and to ask each
 ///    group costs more than to answer them.
-/// 2. *Each chunk, for its share* of the first documents in an order (`OrderedShares.swift`).
+/// 2. *Each chunk, for its quota* of the first documents in an order (`ChunkQuotas.swift`).
 /// 3. *Each chunk, for all* that it may have to give.
 ///
 /// The last two are tried at a ``Moment/settled`` moment before an ``Moment/agreed`` one. The order of the documents is
@@ -19,7 +19,7 @@ struct ReadRoute {
         var chunkCount: Int
         /// What one node would be asked; nil when the whole result cannot be had from one.
         var jointRequest: GroupRequest?
-        var hasShare = false
+        var hasQuota = false
         /// Whether the command says at which version it reads.
         var hasVersion = false
     }
@@ -45,7 +45,7 @@ struct ReadRoute {
 
     enum Way: Equatable {
         case joint(NodeID)
-        case each(Moment, isShare: Bool)
+        case each(Moment, usesQuota: Bool)
     }
 
     enum Outcome {
@@ -57,11 +57,11 @@ struct ReadRoute {
         /// That node has another descriptor. The groups' leaders say which one is right.
         case refused
         case momentsDiffer
-        case sharesTooSmall
+        case quotasTooSmall
     }
 
     private var read: Read
-    private(set) var way = Way.each(.newest, isShare: false)
+    private(set) var way = Way.each(.newest, usesQuota: false)
 
     /// - Parameter now: by the monotonic clock.
     init(_ read: Read, in surroundings: Surroundings, now: UInt64, _ memory: inout ReadMemory, random: () -> UInt64) {
@@ -71,7 +71,7 @@ struct ReadRoute {
         {
             way = .joint(node)
         } else {
-            way = .each(firstMoment(&memory), isShare: read.hasShare)
+            way = .each(firstMoment(&memory), usesQuota: read.hasQuota)
         }
     }
 
@@ -80,39 +80,30 @@ struct ReadRoute {
         for request: GroupRequest, in surroundings: Surroundings, now: UInt64, _ memory: inout ReadMemory,
         random: () -> UInt64
     ) -> NodeID? {
-        guard surroundings.readsJointly, request.groups.count > 1, memory.joint.mayTry(request, now: now) else {
+        guard surroundings.readsJointly, request.groups.count > 1, memory.joint.mayTry(now: now) else {
             return nil
         }
         return memory.joint.node(
             with: request.groups, in: surroundings.layout, own: surroundings.ownNode, random: random)
     }
 
-    /// Remembers what came of a joint read.
-    static func note(_ outcome: Outcome, ofJoint request: GroupRequest, now: UInt64, _ memory: inout ReadMemory) {
-        switch outcome {
-        case .answered, .tooLong: memory.joint.note(request, wasShort: outcome == .answered)
-        case .nodeFailed: memory.joint.doubt(now: now)
-        case .refused, .momentsDiffer, .sharesTooSmall: break
-        }
-    }
-
     /// Takes in what came of ``way``. Unless the read is answered, ``way`` is the next one afterwards.
     mutating func note(_ outcome: Outcome, now: UInt64, _ memory: inout ReadMemory) {
         switch way {
         case .joint:
-            if let request = read.jointRequest { Self.note(outcome, ofJoint: request, now: now, &memory) }
-            if outcome != .answered { way = .each(firstMoment(&memory), isShare: read.hasShare) }
-        case .each(let moment, let isShare):
+            if outcome == .nodeFailed { memory.joint.doubt(now: now) }
+            if outcome != .answered { way = .each(firstMoment(&memory), usesQuota: read.hasQuota) }
+        case .each(let moment, let usesQuota):
             if moment == .settled { memory.settled.note(outcome != .momentsDiffer, read.collection) }
-            if outcome == .momentsDiffer { way = .each(.agreed, isShare: isShare) }
-            if outcome == .sharesTooSmall { way = .each(firstMoment(&memory), isShare: false) }
+            if outcome == .momentsDiffer { way = .each(.agreed, usesQuota: usesQuota) }
+            if outcome == .quotasTooSmall { way = .each(firstMoment(&memory), usesQuota: false) }
         }
     }
 
     /// Takes in that the command has come by a version since it began.
     mutating func readAtGivenVersion() {
         read.hasVersion = true
-        way = .each(.given, isShare: read.hasShare)
+        way = .each(.given, usesQuota: read.hasQuota)
     }
 
     private func firstMoment(_ memory: inout ReadMemory) -> Moment {

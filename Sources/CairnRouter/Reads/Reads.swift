@@ -145,9 +145,9 @@ struct Reads: CatalogClient {
             read.jointRequest = reader.jointRequest(
                 .find, given.wholeBody, copying: read.byteCount, on: targets.groups, of: descriptor)
         }
-        if isSorted, let order, let count = query.share(of: targets.chunks.count) {
-            read.share = GroupRead.Share(
-                body: { [query] in query.groupBody(isMerged: true, withoutProjection: true, share: count) },
+        if isSorted, let order, let count = query.quota(of: targets.chunks.count) {
+            read.quota = GroupRead.Quota(
+                body: { [query] in query.groupBody(isMerged: true, withoutProjection: true, quota: count) },
                 count: count,
                 needed: query.skip + query.limit, order: order)
         }

@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 import CairnSecurity
 
 /// Collections that clients can read like any other and nobody can write: their documents are made when they are asked

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// What the replicas of a collection remember of plans: `$planCacheStats` and the commands that are about it.
 ///

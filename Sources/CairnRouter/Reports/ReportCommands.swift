@@ -1,5 +1,5 @@
+import CairnBSON
 import CairnSecurity
-import CairnQuery
 
 extension RoutedCommand {
     /// The commands that measure and check what is stored.
@@ -12,13 +12,13 @@ extension RoutedCommand {
                 ],
                 aliases: ["collstats"], help: "statistics of a collection", effect: .reads,
                 access: .collection([.collStats]), timeLimit: .none)
-        ) { (router, command) throws(QueryError) in try await router.statistics.collectionStatistics(command) },
+        ) { (router, command) throws(QueryError) in try await router.reports.collectionStatistics(command) },
         RoutedCommand(
             CommandSpecification(
                 [CommandField("dbStats"), CommandField("scale", .number), CommandField("freeStorage", .number)],
                 aliases: ["dbstats"], help: "statistics of a database", effect: .reads, access: .database([.dbStats]),
                 timeLimit: .none)
-        ) { (router, command) throws(QueryError) in try await router.statistics.databaseStatistics(command) },
+        ) { (router, command) throws(QueryError) in try await router.reports.databaseStatistics(command) },
         RoutedCommand(
             CommandSpecification(
                 [
@@ -38,6 +38,6 @@ extension RoutedCommand {
                 ],
                 help: "compares a collection's indexes with its documents", effect: .reads,
                 access: .collection([.validate]), timeLimit: .none)
-        ) { (router, command) throws(QueryError) in try await router.statistics.validate(command) },
+        ) { (router, command) throws(QueryError) in try await router.reports.validate(command) },
     ]
 }

@@ -6,14 +6,14 @@ import CairnSecurity
 
 /// Answers the commands and stages that are about something else than a collection's documents: sizes, indexes' uses,
 /// plans, sessions and operations.
-final class Reports: CatalogClient {
+package final class Reports: CatalogClient {
     let catalog: Catalog
     /// The node that the router serves, if it serves one.
-    weak var node: (any NodeReports)?
+    package weak var node: (any NodeReports)?
 
     init(_ catalog: Catalog) { self.catalog = catalog }
 
-    /// Of a stage in a collection's pipeline.
+    /// The documents of a reporting stage in a collection's pipeline.
     func documents(
         of report: PipelineReport, on namespace: Namespace, _ context: CommandContext
     ) async throws(QueryError) -> [Document] {
@@ -36,7 +36,7 @@ final class Reports: CatalogClient {
         }
     }
 
-    /// Of a stage in the pipeline of a database: `{aggregate: 1}`.
+    /// The documents of a reporting stage in the pipeline of a database: `{aggregate: 1}`.
     func documents(of report: PipelineReport, inDatabase database: String, _ context: CommandContext)
         async throws(QueryError) -> [Document]
     {

@@ -22,7 +22,7 @@ struct CollectionStatistics {
     var indexSize: Int64 = 0
     var indexSizes: [(name: String, size: Int64)]
     var groups: [(group: GroupID, count: Int64, size: Int64)] = []
-    /// Of a capped collection; nil for any other.
+    /// The limits of a capped collection; nil for any other.
     var capped: CappedLimits?
 
     /// The fields of `collStats`.

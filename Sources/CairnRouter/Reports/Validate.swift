@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// `validate`: every group compares its indexes with its documents, as they are at one version of the group.
 ///

@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 
 /// Reads the meta group's change log: what has become of collections, and what streams are told of that.
 ///

@@ -1,6 +1,6 @@
+import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 import CairnScheduling
 import DequeModule
 
@@ -38,7 +38,8 @@ final class ChangeFeed {
 
     private let caller: GroupCaller
     private let clock: any Scheduler
-    /// By which groups know whose question replaces whose; nil for a feed that does not wait for what is to come.
+    /// Names the feed to groups, so that its next long poll replaces its last; nil for a feed that does not wait for
+    /// what is to come.
     private let reader: UInt64?
     private var scopes: [WatchScope]?
     /// The catalog's is the first.
@@ -67,7 +68,7 @@ final class ChangeFeed {
         sources = [Source(.meta, after: ChangePosition(after: earlier))] + groups.map { Source($0, after: position) }
     }
 
-    /// The groups that it cannot read. It gets no further until it is turned away from them.
+    /// The groups that the feed cannot read. It gets no further until it is retargeted without them.
     var failures: [(group: GroupID, error: QueryError)] {
         sources.compactMap { source in source.failure.map { (source.group, $0) } }
     }
@@ -75,7 +76,7 @@ final class ChangeFeed {
     var failure: QueryError? { failures.first?.error }
 
     /// Goes on with other groups and scopes. What has come and was not given out is asked for again.
-    func turn(to groups: [GroupID], scopes: [WatchScope]?) {
+    func retarget(to groups: [GroupID], scopes: [WatchScope]?) {
         self.scopes = scopes
         sources = [sources[0]] + groups.map { Source($0, after: position) }
     }
@@ -114,7 +115,7 @@ final class ChangeFeed {
             do throws(QueryError) {
                 try receive(result.reply(), from: source, resolving: target)
             } catch {
-                // The next question finds out whether the group is gone.
+                // The next request finds out whether the group is gone.
                 if target != nil || error.code != .hostUnreachable { source.failure = source.failure ?? error }
             }
             notify()
@@ -124,7 +125,7 @@ final class ChangeFeed {
     private func receive(_ reply: GroupReply, from source: Source, resolving target: Version?) throws(QueryError) {
         let found = EventsReply(reply.body)
         guard max(source.read, position) >= ChangePosition(after: found.lost) else { throw .historyLost(found.lost) }
-        // The answers to its two questions may overlap.
+        // The answers to a long poll and to a request to resolve may overlap.
         for (position, record) in zip(found.positions, reply.documents) where position > source.read {
             source.records.append((position, ChangeRecord(record)))
         }
@@ -137,11 +138,11 @@ final class ChangeFeed {
         }
     }
 
-    /// Keeps a group from being asked that kind of question for a while.
-    private func pause(_ question: ReferenceWritableKeyPath<Source, Bool>, of source: Source, nanoseconds: UInt64) {
-        source[keyPath: question] = true
+    /// Keeps one kind of request from a group for a while, by marking it as pending.
+    private func pause(_ isPending: ReferenceWritableKeyPath<Source, Bool>, of source: Source, nanoseconds: UInt64) {
+        source[keyPath: isPending] = true
         clock.schedule(afterNanoseconds: nanoseconds) { [weak self, weak source] in
-            source?[keyPath: question] = false
+            source?[keyPath: isPending] = false
             self?.notify()
         }
     }

@@ -1,3 +1,5 @@
+import Algorithms
+import CairnBSON
 import CairnBase
 import CairnDefects
 import CairnProtocol
@@ -35,11 +37,7 @@ final class Audience {
             low = max(0, low - stride)
             stride *= 2
         }
-        while low < high {
-            let middle = (low + high) / 2
-            if ResumeToken(changes[middle].position) > token { high = middle } else { low = middle + 1 }
-        }
-        return low
+        return changes[low..<high].partitioningIndex { ResumeToken($0.position) > token }
     }
 }
 
@@ -103,13 +101,13 @@ final class ChangeHub {
         audience.groups.formUnion(groups)
         audience.since = max(position, ChangePosition(after: caller.time))
         audience.begun = audience.since
-        turn()
+        retargetFeed()
     }
 
-    private func turn() {
+    private func retargetFeed() {
         let groups = Set(audiences.values.flatMap(\.groups)).sorted()
         let scopes = audiences.keys.sorted { $0.name.lexicographicallyPrecedes($1.name) }
-        feed?.turn(to: groups, scopes: scopes.count <= Self.namedScopesMax ? scopes : nil)
+        feed?.retarget(to: groups, scopes: scopes.count <= Self.namedScopesMax ? scopes : nil)
         feed?.advance(to: wanted)
     }
 
@@ -138,7 +136,7 @@ final class ChangeHub {
             audience.idleSeconds = audience.streams.isEmpty && audience.joining == 0 ? audience.idleSeconds + 1 : 0
             if audience.idleSeconds > Self.idleSecondsMax { end(audience, because: .streamEnded) }
         }
-        if audiences.count < all.count { turn() }
+        if audiences.count < all.count { retargetFeed() }
         wanted = now
         feed?.advance(to: wanted)
         seconds += 1
@@ -171,7 +169,7 @@ final class ChangeHub {
                 let own = failures.first { $0.group == .meta || audience.groups.contains($0.group) }
                 if let own { end(audience, because: own.error) }
             }
-            return turn()
+            return retargetFeed()
         }
         var touched: [Audience] = []
         for change in feed.take() {

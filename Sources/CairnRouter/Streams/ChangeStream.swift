@@ -7,13 +7,13 @@ import DequeModule
 ///
 /// - Note: not `Sendable`; it lives on its router's loop.
 final class ChangeStream: CatalogClient {
-    /// What is looked at in one go.
+    /// The changes that one step turns into events.
     private static let changesAtOnce = 500
     private static let bytesAtOnce = 1 << 20
-    /// However short its client's wait, what has happened already is looked for so long.
+    /// How long a batch may look for past changes, however short the client's wait.
     private static let catchUpNanoseconds: UInt64 = 1_000_000_000
 
-    /// Its cursor's.
+    /// The id of the stream's cursor.
     let id: Int64
     private let hub: ChangeHub
     private let pipelines: Pipelines
@@ -21,12 +21,12 @@ final class ChangeStream: CatalogClient {
     private let audience: Audience
     /// All changes up to here have become events.
     private var read: ResumeToken
-    /// Those that its client has not got yet, and the last one that it has.
+    /// The events that the client has not got yet, and the token of the last one that it has got.
     private var events: Deque<(token: ResumeToken, document: Document)> = []
     private var given: ResumeToken
     private var failure: QueryError?
     private var isInvalidated = false
-    /// Its own, while it is further back than its audience's changes.
+    /// A feed of the stream's own, while the stream is behind the changes that its audience keeps.
     private var feed: ChangeFeed?
     private var fed: ArraySlice<Change> = []
     private var waiter: Awaited<Void>?
@@ -35,7 +35,7 @@ final class ChangeStream: CatalogClient {
 
     /// How long the next batch may take to have an event in it.
     var patienceNanoseconds: UInt64 = 0
-    /// Whether it is in the hub's queue.
+    /// Whether the stream is in the hub's queue.
     var isUnshown = false
     private(set) var isBusy = false
 
@@ -52,13 +52,13 @@ final class ChangeStream: CatalogClient {
     var scope: WatchScope { audience.scope }
     var isFinished: Bool { isInvalidated && events.isEmpty }
     var isCatchingUp: Bool { feed != nil }
-    /// Whether it waits for its audience's next change.
+    /// Whether the stream waits for its audience's next change.
     var isWaiting: Bool { waiter != nil && feed == nil }
 
-    /// From where its client can go on: `postBatchResumeToken`.
+    /// From where the client can go on: `postBatchResumeToken`.
     var token: ResumeToken { events.isEmpty ? read : given }
 
-    /// By how much the last change that it has dealt with is older than those that its router knows.
+    /// By how much the stream's position is older than the newest change that the router knows.
     var lagMilliseconds: UInt64 {
         let newest = isBehind ? hub.position : audience.changes.last?.position ?? read.position
         let (own, other) = (
@@ -88,13 +88,13 @@ final class ChangeStream: CatalogClient {
         let (end, latest) = (
             sliceBegan + patienceNanoseconds, sliceBegan + max(patienceNanoseconds, Self.catchUpNanoseconds)
         )
-        var (batch, room): ([Document], Int) = ([], options.replyBytesMax)
+        var (batch, bytesLeft): ([Document], Int) = ([], options.replyBytesMax)
         while true {
             while let (token, document) = events.first, batch.count < size ?? .max,
-                batch.isEmpty || document.byteCount <= room
+                batch.isEmpty || document.byteCount <= bytesLeft
             {
                 batch.append(document)
-                (given, room) = (token, room - document.byteCount - 16)
+                (given, bytesLeft) = (token, bytesLeft - document.byteCount - 16)
                 events.removeFirst()
             }
             guard events.isEmpty, batch.count < size ?? .max, !isInvalidated else { return batch }
@@ -106,13 +106,13 @@ final class ChangeStream: CatalogClient {
             if !changes.isEmpty {
                 do { try await makeEvents(of: changes, context) } catch { failure = error }
             } else if isBehind {
-                // Without a feed it waits for its turn to have one.
+                // The hub limits the feeds, so a stream without one polls for a free one.
                 let until = feed == nil ? min(latest, clock.nanoseconds + 20_000_000) : latest
                 _ = await waiter(until: until).result(isInterruptible: true)
             } else if batch.isEmpty, clock.nanoseconds < end {
                 _ = await waiter(until: end).result(isInterruptible: true)
                 sliceBegan = clock.nanoseconds
-                // Its token is to be as new as it can be.
+                // The resume token is to be as new as it can be.
                 if sliceBegan >= latest, !isBehind { _ = nextChanges() }
             } else {
                 return batch
@@ -120,7 +120,7 @@ final class ChangeStream: CatalogClient {
         }
     }
 
-    /// Some changes that are at hand. Without any, it has got as far as its source has.
+    /// The next buffered changes. If there are none, the stream moves up to its source's position.
     private func nextChanges() -> [Change] {
         if isBehind {
             let changes = ownChanges()
@@ -184,7 +184,7 @@ final class ChangeStream: CatalogClient {
         var count = all.count
         while true {
             let changes = wanted.filter { $0 < count }.map { ($0, all[$0]) }
-            if let documents = try await documents(of: changes, context.timeAlone) {
+            if let documents = try await documents(of: changes, context.deadlineOnly) {
                 return (Array(all.prefix(count)), documents)
             }
             guard count > 1 else { throw QueryError(.exceededMemoryLimit, "there is no memory to look a document up") }
@@ -239,7 +239,7 @@ final class ChangeStream: CatalogClient {
 
     func wake() { waiter.take()?.set(()) }
 
-    /// Passes the new changes that its filter rejects, and wakes it for any other.
+    /// Skips the new changes that the stream's filter rejects, and wakes the stream for any other.
     func look(_ meter: WorkMeter) {
         isUnshown = false
         guard isWaiting else { return }

@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 
 /// How far a stream has come: `{_data: hex(1 ‖ position ‖ part u16)}`. The texts sort as the places do.
 ///

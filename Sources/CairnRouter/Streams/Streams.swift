@@ -4,7 +4,7 @@ import CairnProtocol
 import CairnQuery
 
 /// Opens change streams, which share one ``ChangeHub``.
-final class Streams: CatalogClient {
+package final class Streams: CatalogClient {
     let catalog: Catalog
     private let cursors: Cursors
     private let pipelines: Pipelines
@@ -137,7 +137,7 @@ final class Streams: CatalogClient {
     }
 
     /// How many streams are open, and how far the slowest is behind.
-    var counts: (open: Int, lagMilliseconds: UInt64) {
+    package var counts: (open: Int, lagMilliseconds: UInt64) {
         let streams = hub.audiences.values.flatMap(\.streams.values)
         return (streams.count, streams.map(\.lagMilliseconds).max() ?? 0)
     }
@@ -145,7 +145,7 @@ final class Streams: CatalogClient {
 
 extension ErrorCode {
     /// Whether a driver is to open a stream anew after this error.
-    var resumesStream: Bool {
+    package var resumesStream: Bool {
         [6, 7, 63, 89, 91, 133, 150, 189, 234, 262, 9001, 10_107, 11_600, 11_602, 13_388, 13_435, 13_436]
             .contains(rawValue)
     }

@@ -2,13 +2,12 @@ import CairnBSON
 import CairnBase
 import CairnDefects
 import CairnProtocol
-import CairnQuery
 
 /// Commits transactions, and finds out what has become of those whose routers are gone.
 ///
 /// A commit is one round: all groups are asked at once, and when all have staged their writes, it has happened. No
 /// router decides anything that another could not work out from the groups, so none has to survive.
-struct Commits: RouterPart {
+package struct Commits: RouterPart {
     let caller: GroupCaller
     let transactions: Transactions
 
@@ -31,7 +30,7 @@ struct Commits: RouterPart {
                 if isCommit { return caller.dating(Reply.done, changedAt: transaction.state.committedAt) }
                 isCommitted = true
             } else {
-                // It was begun at another router. What has not been committed from there, never will be.
+                // The transaction was begun at another router. What has not been committed from there, never will be.
                 let groups = command.body["recoveryToken"]?.asDocument?["groups"]?.groups ?? []
                 guard !groups.isEmpty, groups.allSatisfy({ layout.dataGroups.contains($0) || $0 == .meta }) else {
                     throw Transactions.unknown(id)
@@ -48,11 +47,11 @@ struct Commits: RouterPart {
             : QueryError(.noSuchTransaction, "Transaction \(id.transactionNumber) has been aborted.")
     }
 
-    /// Returns once it has ended, one way or the other.
+    /// Returns once the transaction is committed or aborted.
     ///
     /// - Throws: why a group has refused it; code 6 when its outcome is not known.
     private func commit(_ transaction: RouterTransaction, _ context: CommandContext) async throws(QueryError) {
-        try await transactions.takeTurn(of: transaction)
+        try await transactions.acquire(transaction)
         defer { transaction.state.isBusy = false }
         if transaction.isOpen {
             do { try await prepareCommit(of: transaction, context) } catch {
@@ -154,7 +153,7 @@ struct Commits: RouterPart {
                 throw QueryError(
                     .hostUnreachable, "the outcome of the transaction is not known: a group does not answer")
             }
-            // A large one is still being staged.
+            // A large transaction is still being staged.
             await caller.sleep(nanoseconds: 20_000_000)
         }
     }
@@ -163,8 +162,9 @@ struct Commits: RouterPart {
 
     private static let recoveryNanoseconds: UInt64 = 3_000_000_000
 
-    /// Does what a group's leader needs other groups for. What fails is asked for again.
-    func recover(_ needed: TransactionErrands, for group: GroupID) async {
+    /// Transaction recovery for a group's leader: finishes its overdue transactions, and lets it forget the finished
+    /// ones. What fails comes up again at a later tick.
+    package func recover(_ needed: TransactionRecovery, for group: GroupID) async {
         if !needed.overdue.isEmpty { await finish(overdue: needed.overdue) }
         if !needed.participants.isEmpty { await forgetFinished(in: group, participants: needed.participants) }
     }

@@ -1,6 +1,6 @@
+import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 
 // Commands are written as if there were no transactions. What they ask of groups gets its snapshot here.
 extension GroupCaller {
@@ -35,8 +35,8 @@ extension GroupCaller {
         return answers
     }
 
-    /// Whether a transaction can ask one group about a collection without a look at the catalog or at other groups.
-    func mayAskAtOnce(
+    /// Whether a transaction can use a collection on the fast path: without asking the catalog or other groups.
+    func allowsFastPath(
         about descriptor: CollectionDescriptor, _ namespace: Namespace, in transaction: RouterTransaction
     ) -> Bool {
         let used = transaction.state.collections[namespace] ?? descriptor.id
@@ -48,7 +48,7 @@ extension GroupCaller {
         return descriptor.chunks.allSatisfy { transaction.isCovered(descriptor.id, in: $0.group, by: snapshot) }
     }
 
-    /// As ``start(_:_:completion:)``, within a transaction if there is one; see ``mayAskAtOnce(about:_:in:)``.
+    /// As ``start(_:_:completion:)``, within a transaction if there is one; see ``allowsFastPath(about:_:in:)``.
     @inline(__always)
     func start(
         _ call: GroupCall, _ context: CommandContext, in transaction: RouterTransaction?,
@@ -58,7 +58,7 @@ extension GroupCaller {
         _ = startNoting(call, context, in: transaction) { result, _ in completion(result) }
     }
 
-    /// The same for ``startNoting(_:_:completion:)``.
+    /// As ``startNoting(_:_:completion:)``, within a transaction if there is one.
     func startNoting(
         _ call: GroupCall, _ context: CommandContext, in transaction: RouterTransaction?,
         completion: @escaping (GroupResult, NodeID) -> Void

@@ -1,6 +1,6 @@
+import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 import CairnScheduling
 
 /// What the groups had acknowledged when a transaction or a cursor began. Its snapshot has to be at or above that.

@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 import CairnSecurity
 
 /// What a router knows of one transaction, or of a snapshot read outside one.

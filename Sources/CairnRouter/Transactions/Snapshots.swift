@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 
 /// A command's `readConcern`, once the server has checked its types.
 struct ReadConcern {
@@ -34,7 +33,7 @@ final class Snapshots: RouterPart {
     func clusterTime(_ context: CommandContext) async throws(QueryError) -> Timestamp {
         let acknowledged = try await barrier.pass(context).versions
         let silent = layout.groups.map(\.id).filter { acknowledged[$0] == nil }.map { ($0, CollectionID.system) }
-        let promised = try await caller.highestPromise(of: silent, context.timeAlone)
+        let promised = try await caller.highestPromise(of: silent, context.deadlineOnly)
         let version = max(acknowledged.values.max() ?? .zero, promised, caller.time, caller.wallVersion)
         caller.hear(version)
         return Timestamp(version)
@@ -63,7 +62,7 @@ final class Snapshots: RouterPart {
         else { throw QueryError(.invalidOptions, "read concern level snapshot is not supported for this command") }
         let named = try await prepare(for: ReadConcern(command.body))
         guard let specification = command.declaration?.specification else { return await carryOut(command, nil) }
-        let limits = try caller.context(of: command, specification).timeAlone
+        let limits = try caller.context(of: command, specification).deadlineOnly
         let reading = try await beginReading(at: named, limits)
         var command = command
         command.deadline = limits.deadline
@@ -112,5 +111,4 @@ final class Snapshots: RouterPart {
         let calls = layout.groups.flatMap { group in group.voters.map { GroupCall(group.id, request, at: $0) } }
         clock.forEachYielding(calls, caller.tell)
     }
-
 }

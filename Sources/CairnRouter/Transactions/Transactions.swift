@@ -1,12 +1,11 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 import CairnSecurity
 
 /// Keeps each session's last transaction, and runs its statements up to the commit, as the drivers' specification of
 /// transactions has them. All of a session's commands come to one router. Any error aborts the transaction.
-final class Transactions: CatalogClient {
+package final class Transactions: CatalogClient {
     /// For so long a session's last transaction is remembered after its beginning. Later the groups are asked.
     private static let memoryNanoseconds: UInt64 = 180_000_000_000
     private static let sessionsMax = 100_000
@@ -17,8 +16,8 @@ final class Transactions: CatalogClient {
     private let cursors: Cursors
     private let snapshots: Snapshots
     private var bySession: [SessionStamp: RouterTransaction] = [:]
-    private(set) var counts = TransactionCounts()
-    var openSessions = OpenSessions()
+    package private(set) var counts = TransactionCounts()
+    package var openSessions = OpenSessions()
 
     init(_ catalog: Catalog, _ cursors: Cursors, _ snapshots: Snapshots) {
         (self.catalog, self.cursors, self.snapshots) = (catalog, cursors, snapshots)
@@ -85,12 +84,12 @@ final class Transactions: CatalogClient {
             command.body["startTransaction"] == nil
             ? try transaction(id, of: command) : try await begin(id, with: command)
         guard let transaction else { throw Self.unknown(id) }
-        try await takeTurn(of: transaction)
+        try await acquire(transaction)
         defer { transaction.state.isBusy = false }
         guard transaction.isOpen else { throw transaction.refusal }
         var reply: Document
         do throws(QueryError) {
-            let limits = try caller.context(of: command, try Self.checkStatement(command)).timeAlone
+            let limits = try caller.context(of: command, try Self.checkStatement(command)).deadlineOnly
             if command.body["startTransaction"] != nil, transaction.state.snapshot == nil,
                 !options.defects.contains(.skipReadBarrier)
             {
@@ -114,7 +113,7 @@ final class Transactions: CatalogClient {
         let hasFailed =
             reply["ok"]?.isTruthy != true || reply["writeErrors"] != nil || reply["nErrors"]?.isTruthy == true
         guard hasFailed else {
-            // It may have been aborted meanwhile, by its lifetime or by `killSessions`.
+            // The transaction may have been aborted meanwhile, by its lifetime or by `killSessions`.
             guard transaction.isOpen else {
                 await abort(transaction, because: "")
                 throw transaction.refusal
@@ -133,8 +132,8 @@ final class Transactions: CatalogClient {
         return reply
     }
 
-    /// Waits until no other command of the transaction is being carried out, which drivers see to.
-    func takeTurn(of transaction: RouterTransaction) async throws(QueryError) {
+    /// Waits until no other command of the transaction runs, and marks it busy. Drivers send one at a time.
+    func acquire(_ transaction: RouterTransaction) async throws(QueryError) {
         let end = clock.nanoseconds + options.commandNanoseconds
         while transaction.state.isBusy {
             guard clock.nanoseconds < end else { throw QueryError(.hostUnreachable, "the session is still in use") }
@@ -218,7 +217,7 @@ final class Transactions: CatalogClient {
         _ = await caller.ask(calls, CommandContext(deadline: clock.nanoseconds + Self.abortNanoseconds))
     }
 
-    /// - Returns: what tells the groups.
+    /// - Returns: the requests that tell the groups of the abort.
     private func beginAbort(_ transaction: RouterTransaction, because reason: String) -> [GroupCall] {
         if transaction.isOpen { close(transaction, as: .aborted(reason: reason)) }
         return transaction.participants.map { GroupCall(.outcome, of: transaction.id, to: $0) }
@@ -243,14 +242,14 @@ final class Transactions: CatalogClient {
     }
 
     /// Aborts the open transactions of sessions that have ended, or with nil those of all.
-    func abort(ofSessions ids: [Binary]?, where isMeant: (Name?) -> Bool) {
+    package func abort(ofSessions ids: [Binary]?, where isMeant: (Name?) -> Bool) {
         let ended = ids.map(Set.init)
         abortAll(because: "its session was ended") { transaction in
             isMeant(transaction.account?.name) && ended.map { transaction.session.map($0.contains) == true } ?? true
         }
     }
 
-    /// Aborts those that have been open for too long, and forgets old ones.
+    /// Aborts the transactions that have been open for too long, and forgets old ones.
     func tick(lifetime: UInt64) {
         let now = clock.nanoseconds
         abortAll(because: "it was open for more than \(lifetime / 1_000_000_000) seconds") { $0.began + lifetime < now }
@@ -260,7 +259,7 @@ final class Transactions: CatalogClient {
         keepAlive()
     }
 
-    /// Tells the groups that the open ones still have their router. Without that a node's death would leave its
+    /// Tells the groups that the open transactions still have their router. Without that a node's death would leave its
     /// transactions' locks for their whole lifetime.
     private func keepAlive() {
         var open: [GroupID: [SessionStamp]] = [:]
@@ -281,7 +280,7 @@ final class Transactions: CatalogClient {
     // MARK: - Reports
 
     /// The transactions that have not ended, in the shape of `$currentOp` with `idleSessions`.
-    func unfinished(host: String) async -> [Document] {
+    package func unfinished(host: String) async -> [Document] {
         await clock.compactMapYielding(Array(bySession.values)) { transaction in
             let state = transaction.state
             switch state.phase {
@@ -331,7 +330,7 @@ extension ClientCommand {
     /// Nil outside a transaction, also for a retryable write.
     var transactionNumber: Int64? { isInTransaction ? body["txnNumber"]?.int64Exactly : nil }
 
-    /// Whether it reads at a snapshot, in a transaction or outside.
+    /// Whether the command reads at a snapshot, in a transaction or outside.
     var isIsolated: Bool { isInTransaction || body["readConcern"]?.asDocument?["level"] == "snapshot" }
 }
 

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// One operation of a `bulkWrite`, as `insert`, `update` or `delete` takes it.
 struct BulkOperation: Hashable {
@@ -140,7 +139,7 @@ struct BulkRequest {
         isOrdered ? max(0, statementIDs[operation.index] / GroupRequest.statementsOfPart) : 0
     }
 
-    /// What can be carried out together, in the order in which that is to be done; no more than a turn has time for.
+    /// What can be carried out together, in the order in which that is to be done; no more than fits into a time slice.
     var batches: [[BulkOperation]] {
         struct Key: Hashable {
             let kind: BulkOperation.Kind

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 
 /// `bulkWrite`: insertions, updates and deletions in any collections of any databases.
 ///

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// `findAndModify`: by the one chunk that can have the document, or as a ``SingleChange``.
 extension Writes {

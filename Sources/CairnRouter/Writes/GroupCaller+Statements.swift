@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// A try of a numbered write whose group is chosen by a search; see `WriteClaims`.
 struct Claim {
@@ -19,12 +18,12 @@ extension GroupCaller {
     ///   - note: takes in a reply, and says whether the chunk is to get the rest of its statements.
     /// - Returns: the statements that were not carried out because the router's map is stale.
     func sendInParts<Statement>(
-        _ shares: [ChunkReference: [Statement]], _ context: CommandContext,
+        _ byChunk: [ChunkReference: [Statement]], _ context: CommandContext,
         nextPart: (inout ArraySlice<Statement>) -> ArraySlice<Statement>,
         call: (ChunkReference, ArraySlice<Statement>) -> GroupCall,
         note: (GroupReply, ArraySlice<Statement>) async throws(QueryError) -> Bool
     ) async throws(QueryError) -> [Statement] {
-        var queues = shares.sorted { $0.key < $1.key }.map { (chunk: $0.key, rest: $0.value[...]) }
+        var queues = byChunk.sorted { $0.key < $1.key }.map { (chunk: $0.key, rest: $0.value[...]) }
         var refused: [Statement] = []
         while !queues.isEmpty {
             let parts = queues.indices.map { nextPart(&queues[$0].rest) }

@@ -98,7 +98,7 @@ final class InsertWriter: CatalogClient {
 
     private func owner(of index: Int) -> ChunkReference { descriptor.owner(ofSlot: batch.slots[index]) }
 
-    /// The only document of a batch, which is what most inserts are: there is nothing to be divided among groups.
+    /// Sends the only document of a batch, which is what most inserts are: there is nothing to be divided among groups.
     private func sendOne(ordered: Bool) async throws(QueryError) {
         try await withOwners { () async throws(QueryError) in
             guard !recall(0) else { return }
@@ -107,7 +107,7 @@ final class InsertWriter: CatalogClient {
         }
     }
 
-    /// In parallel up to each suspect, the suspects alone.
+    /// Sends the documents before each suspect in parallel, and each suspect alone.
     private func sendAroundSuspects(_ indexes: [Int]) async throws(QueryError) {
         var pending = indexes
         var suspects = batch.idsAreOurs ? [] : try await findSuspects()
@@ -134,7 +134,7 @@ final class InsertWriter: CatalogClient {
         try await send(Array(pending[start...]), ordered: true)
     }
 
-    /// One group after the other, as the documents come.
+    /// Sends each run of neighbours with one owner, and waits for it before the next.
     private func sendRunByRun(_ indexes: [Int]) async throws(QueryError) {
         var start = 0
         while start < indexes.count, errors.isEmpty {
@@ -173,7 +173,7 @@ final class InsertWriter: CatalogClient {
         }
         try await withOwners { () async throws(QueryError) in
             asked = try await caller.sendInParts(
-                shares(of: asked), context, nextPart: nextIDs, call: search,
+                partition(asked), context, nextPart: nextIDs, call: search,
                 note: { (reply, _) async throws(QueryError) in
                     if !reply.documents.isEmpty { try await work.yield(since: &sliceBegan) }
                     for id in reply.documents.compactMap({ $0["_id"] }) {
@@ -202,15 +202,15 @@ final class InsertWriter: CatalogClient {
     }
 
     /// The documents that each chunk owns, in their order.
-    private func shares(of indexes: [Int]) async throws(QueryError) -> [ChunkReference: [Int]] {
+    private func partition(_ indexes: [Int]) async throws(QueryError) -> [ChunkReference: [Int]] {
         if let sole = descriptor.soleOwner { return indexes.isEmpty ? [:] : [sole: indexes] }
-        var shares: [ChunkReference: [Int]] = [:]
+        var byChunk: [ChunkReference: [Int]] = [:]
         var sliceBegan = clock.nanoseconds
         for (count, index) in indexes.enumerated() {
             if count & 1023 == 1023 { try await work.yield(since: &sliceBegan) }
-            shares[owner(of: index), default: []].append(index)
+            byChunk[owner(of: index), default: []].append(index)
         }
-        return shares
+        return byChunk
     }
 
     /// Which documents of the batch a former try of the same command stored.
@@ -257,7 +257,7 @@ final class InsertWriter: CatalogClient {
             wasWhole = descriptor.soleOwner != nil
             var sliceBegan = clock.nanoseconds
             pending = try await caller.sendInParts(
-                shares(of: pending), context, nextPart: nextPart, call: { call($0, $1, ordered: ordered) },
+                partition(pending), context, nextPart: nextPart, call: { call($0, $1, ordered: ordered) },
                 note: { (reply, part) async throws(QueryError) in
                     if !errors.isEmpty { try await work.yield(since: &sliceBegan) }
                     return try !note(reply, part) || !ordered

@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 
 /// The version at which a command has changed its last document: the `clusterTime` of that change's event. Programs
 /// wait in a change stream for the event at a write's `operationTime`, so a later time would keep them waiting.

@@ -23,7 +23,7 @@ struct SingleChange {
     let filter: Document
     let sort: Document?
     let hint: Value?
-    /// As the statement gives it.
+    /// The statement's own collation, without the collection's default.
     let collation: Document?
     let variables: Document?
     /// What an upsert's document is made of; nil when it is no upsert.

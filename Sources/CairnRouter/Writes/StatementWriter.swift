@@ -12,7 +12,7 @@ final class StatementWriter: CatalogClient {
     private let search: DocumentSearch
     private let operation: GroupOperation
     private var context: CommandContext
-    /// Values, no expressions: the groups take them as they are.
+    /// The evaluated `let`, which the groups take as it is.
     private let variables: Document?
     private let write: WriteCommand
     private let tries: WriteTries
@@ -38,7 +38,7 @@ final class StatementWriter: CatalogClient {
         let ordered = write.isOrdered
         // As many documents as there are take as long as they take, and so do many statements.
         if statements.count > Int(GroupRequest.statementsOfPart) || statements.contains(where: \.isMulti) {
-            context = context.unhurried
+            context = context.withoutDefaultDeadline
         }
         self.statements = statements
         sliceBegan = clock.nanoseconds
@@ -149,9 +149,9 @@ final class StatementWriter: CatalogClient {
         if done == nil { try await meet(nil) }
     }
 
-    /// The same for one statement, unless it turns out to have been carried out in a former collection.
+    /// Does the rounds of one statement, unless a former collection of that name has carried it out.
     ///
-    /// - Returns: false then.
+    /// - Returns: false if a former collection has.
     @discardableResult
     private func withOwners(
         for statement: WriteStatement,
@@ -175,8 +175,8 @@ final class StatementWriter: CatalogClient {
     /// Adds what a statement has come to in a collection that had the name before, if it has begun there.
     private func recall(_ statement: WriteStatement) -> Bool {
         guard let result = tries.take(statement.id) else { return false }
-        let isShare = statement.isMulti && tries.wereSharded && result.upserted == nil
-        if isShare || !note(formerTry: result, of: statement) {
+        let isPartial = statement.isMulti && tries.wereSharded && result.upserted == nil
+        if isPartial || !note(formerTry: result, of: statement) {
             outcome.errors.append((statement.index, Reply.writeError(statement.index, cutShort)))
         }
         return true
@@ -200,7 +200,7 @@ final class StatementWriter: CatalogClient {
             // What one group had in order may be several groups' by now.
             if ordered, present.id != sentTo { return try await runInOrder(exchange(&pending, with: [])) }
             sentTo = present.id
-            var shares: [ChunkReference: [WriteStatement]] = [:]
+            var byChunk: [ChunkReference: [WriteStatement]] = [:]
             for (count, statement) in pending.enumerated() {
                 if count & 255 == 255 { try await work.yield(since: &sliceBegan) }
                 guard let chunk = try await owner(of: statement) else {
@@ -208,10 +208,10 @@ final class StatementWriter: CatalogClient {
                     try await runAlone(statement)
                     continue
                 }
-                shares[chunk, default: []].append(statement)
+                byChunk[chunk, default: []].append(statement)
             }
             pending = try await caller.sendInParts(
-                shares, context, nextPart: nextPart,
+                byChunk, context, nextPart: nextPart,
                 call: { chunk, part in
                     var call = call(chunk, of: present, part.map(\.document), for: part, ordered: ordered)
                     call.endsWithCommand = part.contains(where: \.isMulti)
@@ -279,7 +279,7 @@ final class StatementWriter: CatalogClient {
         }
     }
 
-    /// All matching documents, wherever they are.
+    /// Carries out a statement about all matching documents, in every chunk that may have some.
     private func runEverywhere(_ statement: WriteStatement) async throws(QueryError) {
         if let descriptor, descriptor.hasFormerWrites(by: clock) {
             // Each group has all that was done in those of the former collection, and would count it.
@@ -340,7 +340,7 @@ final class StatementWriter: CatalogClient {
         }
     }
 
-    /// One matching document, which must be found first.
+    /// Carries out a statement about one document, whose chunk must be found first.
     private func runOnOne(_ statement: WriteStatement) async throws(QueryError) {
         let change = SingleChange(
             filter: statement.filter, sort: try statement.document.nested("sort"), hint: statement.document["hint"],

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// What a client's `insert`, `update`, `delete` or `bulkWrite` asks of all its statements.
 struct WriteCommand {
@@ -16,12 +15,12 @@ struct WriteCommand {
     private(set) var keepsEmptyTimestamps = false
     /// Whether the groups are to say what came of each statement, not only of all together.
     var wantsEach = false
-    /// Its statement, if it has only one and only the fields that the fast path obeys.
+    /// The statement, if the command has only one and only the fields that the fast path obeys.
     private(set) var onlyStatement: Document?
 
     /// Reads the usual fields in one pass, and looks for the others only if there are any.
     ///
-    /// - Parameter field: the one with its statements.
+    /// - Parameter field: the field with the statements.
     init(_ command: ClientCommand, statementsIn field: String) {
         var ordered: Value?, statements: Value?
         var isPlain = true
@@ -47,7 +46,7 @@ struct WriteCommand {
         }
     }
 
-    /// What a group is told.
+    /// The body of a request to a group.
     func body(isOrdered: Bool, part: Int32, variables: Document? = nil) -> Document {
         WriteBody(
             isOrdered: isOrdered, part: part, variables: variables, bypassesValidation: bypassesValidation,

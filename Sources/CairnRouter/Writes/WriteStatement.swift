@@ -1,25 +1,24 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// One statement of an `update` or `delete` command.
 struct WriteStatement: Sendable {
-    /// Its place in the command.
+    /// The statement's place in its command.
     var index: Int
-    /// Its number in the session.
+    /// The statement's number within the retryable write.
     var id: Int32
-    /// As the groups take it: `{q, u, …}` or `{q, limit, …}`.
+    /// The statement as the groups take it: `{q, u, …}` or `{q, limit, …}`.
     var document: Document
     var filter: Document
-    /// Whether it concerns all matching documents.
+    /// Whether the statement concerns all matching documents.
     var isMulti: Bool
     var isUpsert: Bool
-    /// As the statement gives it.
+    /// The statement's own collation, without the collection's default.
     var collation: Document?
-    /// Whether it is an update with no option that the router must know of.
+    /// Whether the statement is an update with no option that the router must know of.
     var isPlain = false
 
-    /// Under which part of the numbered write it is remembered.
+    /// The part of the retryable write under which groups remember the statement.
     var part: Int32 { id / GroupRequest.statementsOfPart }
 
     /// The statement with another filter, as a group is to carry it out.
@@ -77,7 +76,7 @@ struct WriteOutcome {
     /// What each statement matched and modified, by its place in the command; only when that is wanted.
     var each: [Int: (matched: Int64, modified: Int64)] = [:]
 
-    /// As MongoDB answers.
+    /// The reply, in MongoDB's shape.
     func reply(isUpdate: Bool) -> Document {
         var builder = DocumentBuilder()
         builder.append("n", Reply.number(matched))

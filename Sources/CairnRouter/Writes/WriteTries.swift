@@ -1,12 +1,11 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 
 /// The number of one write command, and what has been done under it in other collections than the one that has its
 /// name now.
 ///
-/// A collection may be renamed, replaced or dropped between two shares of a request, between a request and its
+/// A collection may be renamed, replaced or dropped between two parts of a request, between a request and its
 /// repetition, or before a client's retry. A group that refuses the rest does not say how far it had come, and the
 /// groups of the next collection know nothing of it. So whenever the name stands for something else, the former groups
 /// are asked. What they have done is counted, and only the rest goes to the new collection.
@@ -24,9 +23,9 @@ final class WriteTries: CatalogClient {
     private var last: CollectionDescriptor?
     private var executed: [Int32: ExecutedStatement] = [:]
 
-    /// What a `findAndModify` has answered.
+    /// The document that a `findAndModify` has answered with in a former collection.
     private(set) var image: Document?
-    /// Whether several groups were asked, of which each knows only its share of a statement about many documents.
+    /// Whether several groups were asked, of which each knows only its own part of a statement about many documents.
     private(set) var wereSharded = false
 
     /// - Parameters:

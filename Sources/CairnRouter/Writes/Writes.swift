@@ -92,7 +92,7 @@ struct Writes: CatalogClient {
             WriteCommand(command, statementsIn: "documents"), try command.statements(in: "documents")
         )
         try command.checkSizes(of: documents)
-        // What is much takes as long as it takes, unless the client says otherwise.
+        // A large insertion has no deadline but its client's `maxTimeMS`.
         let isLarge =
             documents.count > Int(GroupRequest.statementsOfPart)
             || documents.byteCount > GroupRequest.largeDocumentBytes
@@ -105,7 +105,7 @@ struct Writes: CatalogClient {
         let tries = WriteTries(catalog, namespace, session: command.session, routersStamp: command.routersStamp)
         defer { tries.end() }
         let writer = InsertWriter(
-            batch, write, tries, isLarge && !isSingle ? command.context.unhurried : command.context)
+            batch, write, tries, isLarge && !isSingle ? command.context.withoutDefaultDeadline : command.context)
         try await writer.run()
         return try await reply(to: WriteOutcome(matched: Int64(writer.stored), errors: writer.errors), isUpdate: false)
     }

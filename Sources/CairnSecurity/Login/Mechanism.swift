@@ -1,6 +1,5 @@
 import COpenSSL
 import CairnBSON
-import CairnQuery
 
 /// A way to log in with a password: SCRAM (RFC 5802, RFC 7677) with one hash function, which OpenSSL computes.
 package enum Mechanism: String, CaseIterable, Sendable {

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 internal import _FoundationICU
 
 /// A password in the clear. It does not show when it is printed.

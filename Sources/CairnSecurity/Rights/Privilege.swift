@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 
 /// What a privilege is about. Names are compared by their bytes, as the catalog compares them.
 package enum Resource: Hashable, Sendable {
@@ -79,7 +78,7 @@ package struct Privilege: Hashable, Sendable {
             var actions: Actions = []
             for name in names {
                 guard let action = name.stringValue.flatMap(Action.init(name:)) else {
-                    throw QueryError(.badValue, "Unrecognized action privilege string: \(brief: name)")
+                    throw QueryError(.badValue, "Unrecognized action privilege string: \(name)")
                 }
                 actions.insert(action)
             }

@@ -1,4 +1,3 @@
-import CairnQuery
 import CairnBSON
 
 /// The users and roles of a cluster, after the changes up to one number.

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 
 package struct User: Sendable {
     package let name: Name

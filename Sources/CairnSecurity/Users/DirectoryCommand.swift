@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 
 /// A command that changes users or roles, with its arguments read.
 package struct DirectoryCommand: Sendable {

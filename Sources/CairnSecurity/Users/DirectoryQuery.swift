@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 
 /// `usersInfo` and `rolesInfo`, with their arguments read.
 package struct DirectoryQuery: Sendable {
@@ -8,6 +7,8 @@ package struct DirectoryQuery: Sendable {
         case database
         case allDatabases
     }
+
+    private static let replyBytesMax = 16 << 20
 
     private let kind: Name.Kind
     private let scope: Scope
@@ -43,16 +44,17 @@ package struct DirectoryQuery: Sendable {
         }
     }
 
-    package func reply(from directory: Directory) throws(QueryError) -> Document {
-        let filter = try Filter(parsing: body["filter"]?.asDocument ?? Document())
+    /// - Parameter matches: evaluates the command's `filter`.
+    package func reply(
+        from directory: Directory, where matches: (Document) throws(QueryError) -> Bool = { _ in true }
+    ) throws(QueryError) -> Document {
         var found: [Value] = []
         var byteCount = 0
         for name in names(in: directory) {
-            guard let document = kind == .user ? user(name, directory) : role(name, directory),
-                try filter.matches(document)
+            guard let document = kind == .user ? user(name, directory) : role(name, directory), try matches(document)
             else { continue }
             byteCount += document.byteCount + 8
-            guard byteCount <= Update.documentBytesMax else {
+            guard byteCount <= Self.replyBytesMax else {
                 throw QueryError(.bsonObjectTooLarge, "the \(kind)s do not fit into one reply; ask for fewer")
             }
             found.append(.document(document))

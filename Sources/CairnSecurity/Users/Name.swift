@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 
 /// The name of a user or of a role, with the database that it was made in. It is compared by its bytes.
 package struct Name: Hashable, Comparable, Sendable, CustomStringConvertible {

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 import Glibc
 
 /// An IPv4 or IPv6 address. One of IPv4 that comes in the form of IPv6 (`::ffff:10.0.0.1`) is one of IPv4.

@@ -1,6 +1,7 @@
 import CairnBSON
 import CairnBase
 import CairnReplication
+import CairnRouter
 import CairnScheduling
 import CairnStorage
 
@@ -18,8 +19,8 @@ enum MetricsPage {
             shared.connectionCount.draining)
         page.add(
             "cairn_client_unsent_bytes", .gauge, "Bytes of answers that clients have not taken.",
-            shared.connectionCount.unsent.count)
-        let (held, waiting) = shared.requestRoom.withLock { ($0.heldBytes, $0.waitingCount) }
+            shared.replyBytes.load(ordering: .relaxed))
+        let (held, waiting) = shared.requestAdmission.withLock { ($0.heldBytes, $0.waitingCount) }
         page.add("cairn_client_request_bytes", .gauge, "Bytes of long messages that are being read or answered.", held)
         page.add("cairn_client_requests_waiting", .gauge, "Long messages that wait for room.", waiting)
         page.add(
@@ -47,7 +48,7 @@ enum MetricsPage {
         page.add(
             "cairn_clock_skewed", .gauge, "1 while this node neither leads nor routes because of its wall clock.",
             shared.clock.isSkewed ? 1 : 0)
-        if let space = await node.space() {
+        if let space = await node.replicas.space() {
             page.add(
                 "cairn_disk_free_bytes", .gauge, "Bytes free on the disk of the data folder.",
                 [("", "\(space.freeBytes)")])
@@ -59,7 +60,7 @@ enum MetricsPage {
                 "1 while the disk is nearly full and only deletes are taken, 2 when nothing is.",
                 [("", "\(space.state.rawValue)")])
         }
-        let groups = await node.groupStatuses()
+        let groups = await node.replicas.statuses()
         func perGroup(
             _ name: String, _ kind: PrometheusText.Kind, _ help: String, _ value: (ReplicaStatus) -> String
         ) {
@@ -81,25 +82,26 @@ enum MetricsPage {
             "\($0.durableIndex.rawValue)"
         }
         perGroup("cairn_raft_log_bytes", .gauge, "Bytes of log kept for the group.") { "\($0.logBytes)" }
-        StorageMetrics(engines: await node.engineStatistics()).append(to: &page)
-        var replaced: UInt64 = 0
-        for loop in node.loops { replaced += await loop.replacedBytes() }
+        let engines = await node.loops.collect { loop in
+            loop.replicas.table.groups.map { (group: $0.key, statistics: $0.value.database.engine.statistics) }
+        }
+        StorageMetrics(engines: engines.sorted { $0.group < $1.group }).append(to: &page)
+        let replaced = await node.loops.collect { $0.replicas.table.groupsInOrder.map(\.database.replacedBytes) }
         page.add(
             "cairn_storage_replaced_bytes", .gauge,
-            "Bytes of tables that the originals of spread collections keep, for 11 minutes.", replaced)
+            "Bytes of tables that the originals of spread collections keep, for 11 minutes.", replaced.reduce(0, +))
         await addTransactions(of: node, to: &page)
         await StreamMetrics(of: node).append(to: &page, node.shared.configuration)
         return page.text
     }
 
     private static func addTransactions(of node: Node, to page: inout PrometheusText) async {
-        let counts = await node.loops[0].transactionCounts()
+        let counts = await node.loops.onEach { $0.router.transactions.counts }
         page.add(
             "cairn_transactions_total", .counter, "Transactions of this node's clients.",
-            [("started", counts.started), ("committed", counts.committed), ("aborted", counts.aborted)]
-                .map { ("event=\"\($0)\"", "\($1)") })
-        var held: [Document] = []
-        for loop in node.loops { held += await loop.heldTransactions() }
+            [("started", \TransactionCounts.started), ("committed", \.committed), ("aborted", \.aborted)]
+                .map { event, count in ("event=\"\(event)\"", "\(counts.reduce(0) { $0 + $1[keyPath: count] })") })
+        let held = await node.replicas.transactions()
         page.add(
             "cairn_transactions_held", .gauge, "Transactions in the groups that this node leads.",
             ["open", "staged"].map { state in ("state=\"\(state)\"", "\(held.count { $0["state"] == .text(state) })") })
@@ -107,24 +109,5 @@ enum MetricsPage {
         page.add("cairn_transaction_locks", .gauge, "Documents and unique values that they have locked.", sum("locks"))
         page.add("cairn_transaction_bytes", .gauge, "Bytes that they have written.", sum("bytes"))
         page.add("cairn_transaction_waiting_requests", .gauge, "Requests that wait for their end.", sum("waiting"))
-    }
-}
-
-extension Node {
-    /// What the tablets on this node say of their engines, in order of their groups.
-    fileprivate func engineStatistics() async -> [(group: GroupID, statistics: EngineStatistics)] {
-        var all: [(group: GroupID, statistics: EngineStatistics)] = []
-        for loop in loops { all += await loop.engineStatistics() }
-        return all.sorted { $0.group.rawValue < $1.group.rawValue }
-    }
-}
-
-extension NodeLoop {
-    fileprivate func replacedBytes() -> UInt64 {
-        replicas.table.groupsInOrder.reduce(0) { $0 + $1.database.replacedBytes }
-    }
-
-    fileprivate func engineStatistics() -> [(group: GroupID, statistics: EngineStatistics)] {
-        replicas.table.groups.map { ($0.key, $0.value.database.engine.statistics) }
     }
 }

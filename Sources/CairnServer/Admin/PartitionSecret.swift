@@ -1,10 +1,10 @@
 import CairnFiles
-import Crypto
+import CairnProtocol
 
 /// What a request to cut a node off from its peers has to show: the contents of a file that only its owner can read.
 struct PartitionSecret: Sendable {
-    /// Digests are compared in constant time, and tell nothing of the secret's length.
-    private let digest: SHA256.Digest
+    /// The time that a comparison of digests takes tells nothing of the secret, or of its length.
+    private let digest: [UInt8]
 
     init(file path: String) throws(ConfigurationError) {
         let bytes = (try? PosixFileSystem().contents(of: path, limit: 4096)) ?? []
@@ -16,9 +16,9 @@ struct PartitionSecret: Sendable {
                     "\(path) cannot be read, has fewer than 32 characters, or every user of the machine can read it",
                 fix: "fill it with 'cairn key generate', and run chmod 600 on it")
         }
-        digest = SHA256.hash(data: Array("Bearer ".utf8) + secret)
+        digest = Digest.of(ArraySlice("Bearer ".utf8) + secret)
     }
 
     /// - Parameter authorization: the header of that name.
-    func isShown(in authorization: String?) -> Bool { SHA256.hash(data: Array((authorization ?? "").utf8)) == digest }
+    func isShown(in authorization: String?) -> Bool { Digest.of(ArraySlice((authorization ?? "").utf8)) == digest }
 }

@@ -8,38 +8,30 @@ extension Node {
     func reasonNotReady() async -> String? {
         func list(_ groups: [GroupID]) -> String { groups.map { "\($0.rawValue)" }.joined(separator: ", ") }
         if let explanation = shared.standing.explanation ?? shared.clock.refusal { return explanation }
-        if let space = await space(), space.state != .ample {
+        if let space = await replicas.space(), space.state != .ample {
             return "the disk is full: \(space.freeBytes >> 20) MiB are free, and the node takes "
                 + (space.state == .low ? "only deletes and drops" : "no writes")
         }
-        let leaderless = await leaderlessGroups()
+        let leaderless = await replicas.statuses().filter { if case .follower(nil) = $0.role { true } else { false } }
         guard leaderless.isEmpty else {
-            let causes = await groupStatuses().filter { leaderless.contains($0.group) }.compactMap(\.failure)
-            return "groups without a leader: \(list(leaderless))" + causes.map { "; \($0)" }.joined()
+            let causes = leaderless.compactMap(\.failure).map { "; \($0)" }
+            return "groups without a leader: \(list(leaderless.map(\.group)))" + causes.joined()
         }
         let (layout, node) = (shared.layout, shared.configuration.node)
         guard layout.node(node)?.isAwaited != true else { return "joining the cluster" }
         var behind = layout.groups.filter { $0.voters.contains(node) }.map(\.id)
-        let wanted = await loops[0].leadersAppliedIndexes(of: behind)
+        let wanted = await loops[0].perform { [behind] in
+            await $0.router.layouts.appliedIndexes(of: behind, deadline: $0.clock.nanoseconds + 500_000_000)
+        }
         // A replica that keeps up hears of a commit with the next heartbeat.
         for _ in 0..<10 {
-            let done = await groupStatuses().filter { status in
-                status.voters.contains(node) && wanted[status.group].map { status.appliedIndex >= $0 } ?? false
+            let done = await replicas.statuses().filter { status in
+                status.voters.contains(node) && wanted[status.group].map { status.appliedIndex.rawValue >= $0 } ?? false
             }
             behind = Set(behind).subtracting(done.map(\.group)).sorted()
             if behind.isEmpty { return nil }
             try? await Task.sleep(for: .milliseconds(shared.configuration.heartbeatMilliseconds / 4))
         }
         return "groups that are catching up: \(list(behind))"
-    }
-}
-
-extension NodeLoop {
-    fileprivate func leadersAppliedIndexes(of groups: [GroupID]) async -> [GroupID: LogIndex] {
-        guard let router else { return [:] }
-        return await withTaskExecutorPreference(tasks) {
-            await router.appliedIndexes(of: groups, deadline: clock.nanoseconds + 500_000_000)
-                .mapValues { LogIndex(rawValue: $0) }
-        }
     }
 }

@@ -4,8 +4,8 @@ import CairnReplication
 enum StatusPage {
     static func html(of node: Node) async -> String {
         let configuration = node.shared.configuration
-        let groups = await node.groupStatuses()
-        let space = await node.space()
+        let groups = await node.replicas.statuses()
+        let space = await node.replicas.space()
         let alarm =
             space.map {
                 $0.state == .ample

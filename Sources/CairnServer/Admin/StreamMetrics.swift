@@ -13,11 +13,11 @@ struct StreamMetrics: Sendable {
     }
 
     private mutating func add(_ loop: isolated NodeLoop) {
-        let counts = loop.router?.streamCounts ?? (open: 0, lagMilliseconds: 0)
+        let counts = loop.router.streams.counts
         open += counts.open
         lagMilliseconds = max(lagMilliseconds, counts.lagMilliseconds)
-        logs += loop.replicas.table.groupsInOrder.filter(\.database.hasChangeLog).map {
-            ($0.group, $0.database.changeLogBytes, $0.database.recordingCount, $0.oldestChange)
+        logs += loop.replicas.table.groupsInOrder.filter(\.database.catalog.hasChangeLog).map {
+            ($0.group, $0.database.retention.byteCount, $0.database.catalog.recordingCount, $0.oldestChange)
         }
     }
 

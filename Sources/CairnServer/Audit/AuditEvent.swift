@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 import CairnSecurity
 
 /// Who did what, from where, on what, and with what result.
@@ -33,7 +32,8 @@ struct AuditEvent: Sendable {
 }
 
 extension AuditEvent {
-    init(_ kind: Kind, _ request: ClientRequest, _ command: Command, result: Int32, on connection: ClientConnection) {
+    init(_ kind: Kind, _ request: ClientRequest, _ command: Command, reply: Document, on connection: ClientConnection) {
+        let code = reply["ok"]?.isTruthy == true ? 0 : reply["code"]?.int64Exactly ?? 1
         let own = command.specification.collection(of: request.body).map(Self.shortened)
         // The commands of `admin` that are about a collection give its full name.
         let isFullName = command.specification.traits.contains(.adminOnly)
@@ -41,7 +41,7 @@ extension AuditEvent {
         self.init(
             kind: kind, action: command.name, user: connection.login.account?.name, client: connection.remote,
             namespace: own.flatMap { !command.isRouted ? nil : isFullName ? $0 : "\(database).\($0)" } ?? database,
-            result: result)
+            result: Int32(truncatingIfNeeded: code))
         if let own, command.audit == .user { details.append("name", .text(own)) }
         guard kind != .refusal else { return }
         for name in Self.naming {
@@ -55,23 +55,11 @@ extension AuditEvent {
         let names = indexes.compactMap { $0?.stringValue.map { Value.text(Self.shortened($0)) } }
         if !names.isEmpty { details.append("indexes", .array(BSONArray(names))) }
     }
-}
 
-extension NodeLoop {
-    /// Returns once the event is in the audit log, so that no client hears of something that the log lacks.
-    func audit(
-        _ kind: AuditEvent.Kind, _ request: ClientRequest, _ command: Command, reply: Document,
-        on connection: ClientConnection
-    ) async {
-        guard let log = shared.audit else { return }
-        let code = reply["ok"]?.isTruthy == true ? 0 : reply["code"]?.int64Exactly ?? 1
-        await log.add(AuditEvent(kind, request, command, result: Int32(truncatingIfNeeded: code), on: connection))
-    }
-
-    func audit(_ action: String, by user: Name, failure: ErrorCode? = nil, on connection: ClientConnection) async {
-        await shared.audit?.add(
-            AuditEvent(
-                kind: .login, action: action, user: user, client: connection.remote, namespace: user.database.string,
-                result: failure?.rawValue ?? 0))
+    /// A login or a logout.
+    init(_ action: String, by user: Name, failure: ErrorCode? = nil, on connection: ClientConnection) {
+        self.init(
+            kind: .login, action: action, user: user, client: connection.remote, namespace: user.database.string,
+            result: failure?.rawValue ?? 0)
     }
 }

@@ -55,6 +55,7 @@ final class AuditLog: Sendable {
         }
     }
 
+    /// Returns once the event is written, so that no client hears of something that the log lacks.
     func add(_ event: AuditEvent) async {
         guard configuration.wants(event) else { return }
         // Not `runIfActive`, which would drop the line of a client that has left.

@@ -15,6 +15,6 @@ struct Login {
     /// Nil for a stranger. The loop renews it when the users change.
     var account: Account?
     var exchange: Exchange?
-    /// A stranger's count of answers, and when that was seen first; see ``NodeLoop/dismissStrangers()``.
+    /// A stranger's count of answers, and when that was seen first; see ``LoginTimeout``.
     var seen: (answers: UInt64, at: NIODeadline)?
 }

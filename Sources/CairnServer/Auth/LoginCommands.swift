@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 import CairnRouter
 import CairnSecurity
 
@@ -38,7 +37,7 @@ enum LoginCommands {
                 CommandSpecification([CommandField("logout")], help: "logs out", effect: .reads, access: .anyone)
             ) { invocation, node in
                 let user = exchange(&invocation.connection.login, with: Login()).account?.name
-                if let user { await node.audit("logout", by: user, on: invocation.connection) }
+                if let user { await node.shared.audit?.add(AuditEvent("logout", by: user, on: invocation.connection)) }
                 return ["ok": 1.0]
             },
             .local(
@@ -80,7 +79,7 @@ enum LoginCommands {
             fields.append("speculativeAuthenticate", .document(reply))
         }
         guard let (database, name) = Demand.split(invocation.body["saslSupportedMechs"]) else { return fields }
-        if fields.isEmpty { await node.readUsers() }
+        if fields.isEmpty { await node.dispatcher.users.refresh() }
         // A user that does not exist looks like most that do.
         let credentials = node.shared.users.directory.users[Name(name, in: database)]?.credentials
         let mechanisms = Mechanism.allCases.filter { credentials?.keys.contains($0) ?? true }
@@ -115,18 +114,20 @@ enum LoginCommands {
         guard body["user"]?.asString ?? name.name == name.name, let account = node.shared.users.account(of: name),
             account.mayLogIn(from: channel.clientAddress, at: channel.serverAddress)
         else {
-            await node.audit("login", by: name, failure: failure.code, on: connection)
+            await node.shared.audit?.add(AuditEvent("login", by: name, failure: failure.code, on: connection))
             throw failure
         }
         connection.login.account = account
-        await node.audit("login", by: name, on: connection)
+        await node.shared.audit?.add(AuditEvent("login", by: name, on: connection))
         return ["dbname": .string(name.database), "user": .string(name.name)]
     }
 
     /// A user that was made at another node a moment ago can log in here.
     private static func prepare(_ connection: ClientConnection, _ node: isolated NodeLoop) async throws(QueryError) {
         connection.login.exchange = nil
-        if let unread = await node.readUsers(), node.shared.users.readAt.load(ordering: .relaxed) == 0 { throw unread }
+        if let unread = await node.dispatcher.users.refresh(), node.shared.users.readAt.load(ordering: .relaxed) == 0 {
+            throw unread
+        }
     }
 
     private static func requireOneUser(_ name: Name, on connection: ClientConnection) throws(QueryError) {
@@ -143,7 +144,7 @@ enum LoginCommands {
         guard database.utf8.count < 64, let message = payload(of: body),
             let server = SCRAMServer(
                 message, mechanism, database: database, in: node.shared.users.directory,
-                iterations: node.shared.configuration.passwordIterations, random: NodeLoop.randomBytes(24))
+                iterations: node.shared.configuration.passwordIterations, random: randomBytes(24))
         else { throw failure }
         try requireOneUser(server.user, on: connection)
         let skips = body["options"]?.asDocument?["skipEmptyExchange"]?.isTruthy == true
@@ -164,10 +165,10 @@ enum LoginCommands {
             node.shared.logger.info(
                 "a login has failed",
                 metadata: ["user": "\(server.user.description.debugDescription)", "client": "\(connection.remote)"])
-            await node.audit("login", by: server.user, failure: failure.code, on: connection)
+            await node.shared.audit?.add(AuditEvent("login", by: server.user, failure: failure.code, on: connection))
             throw failure
         }
-        await node.audit("login", by: server.user, on: connection)
+        await node.shared.audit?.add(AuditEvent("login", by: server.user, on: connection))
         if !skipsLastRound { connection.login.exchange = .awaitsLastRound }
         return step(signature, isDone: skipsLastRound).appending("ok", 1.0)
     }
@@ -185,7 +186,7 @@ enum LoginCommands {
             let now = node.clock.nanoseconds
             let pause = users.throttle.withLock { $0.pause(for: key, now: now) }
             guard pause == 0 else {
-                await node.pause(milliseconds: Int64(pause / 1_000_000) + 1, on: connection)
+                await connection.sleep(milliseconds: Int64(pause / 1_000_000) + 1)
                 continue
             }
             // Nothing waits from here on, so the loop hears of any later change of the user.

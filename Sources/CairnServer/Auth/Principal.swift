@@ -1,5 +1,5 @@
+import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// Who asks a group.
 enum Principal: Sendable {

@@ -59,26 +59,27 @@ enum UserCommands {
     ) async throws -> Document {
         if invocation.database != "$external" { try Namespace.check(database: invocation.database) }
         let (connection, limit) = (invocation.connection, timeLimit(of: invocation, node))
-        let isFirst = node.isStranger(on: connection)
+        let access = node.dispatcher.access
+        let isFirst = access.lacksLogin(connection)
         let (body, database) = (invocation.body, BSONString(invocation.database))
         let iterations = node.shared.configuration.passwordIterations
         let command = try await WorkerPools.offload {
             Result {
                 var command = try DirectoryCommand(verb, body, in: database)
-                try command.derive(iterations: iterations, random: NodeLoop.randomBytes)
+                try command.derive(iterations: iterations, random: randomBytes)
                 return command
             }
         }.get()
-        let before = try await node.changeUsers(until: limit) { (directory) throws(QueryError) in
+        let before = try await node.dispatcher.users.change(until: limit) { (directory) throws(QueryError) in
             // The caller may have lost the right while it waited.
             let isGranted =
                 isFirst
-                ? node.mayMakeFirstUser(on: connection, in: directory)
-                : node.heldAccount(on: connection).map(command.isGranted) ?? (node.shared.users.mode != .require)
+                ? access.mayMakeFirstUser(on: connection, in: directory)
+                : access.enforcedAccount(on: connection).map(command.isGranted) ?? (node.shared.users.mode != .require)
             guard isGranted else {
                 throw QueryError(.unauthorized, "not authorized on \(database) to execute command \(verb)")
             }
-            return try command.change(of: directory, random: NodeLoop.randomBytes)
+            return try command.change(of: directory, random: randomBytes)
         }
         return command.count(in: before).map { ["n": .int32(Int32($0)), "ok": 1.0] } ?? ["ok": 1.0]
     }
@@ -96,14 +97,14 @@ enum UserCommands {
         return .local(CommandSpecification(fields, help: help, effect: .reads, access: access)) { invocation, node in
             let query = try DirectoryQuery(kind, invocation.body, in: BSONString(invocation.database))
             let limit = timeLimit(of: invocation, node)
-            if let failure = await node.readUsers(isUrgent: false, until: limit) { throw failure }
+            if let failure = await node.dispatcher.users.refresh(isUrgent: false, until: limit) { throw failure }
             let directory = node.shared.users.directory
-            guard invocation.body["filter"] != nil else {
+            guard let filter = invocation.body["filter"] else {
                 return try await WorkerPools.offload { Result { try query.reply(from: directory) } }.get()
             }
             // It may take as long as any query, and large messages must not wait for it.
-            return try await node.startedRouter.apart(until: limit) { () throws(QueryError) in
-                try query.reply(from: directory)
+            return try await node.router.offload(until: limit) { () throws(QueryError) in
+                try query.reply(from: directory, where: Filter(parsing: filter.asDocument ?? Document()).matches)
             }
         }
     }

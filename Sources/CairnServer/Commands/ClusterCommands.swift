@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 import CairnReplication
 import CairnRouter
 import CairnSecurity
@@ -18,7 +17,7 @@ enum ClusterCommands {
                 if invocation.connection.login.account?.rights.allow(onCluster: [.internal]) == false {
                     reply.append("mayRoute", false)
                 }
-                if let level = node.router?.level { reply.append("level", .int32(Int32(level.rawValue))) }
+                reply.append("level", .int32(Int32(node.router.level.rawValue)))
                 reply.append(elementsOf: node.shared.layout.document)
                 reply.append("ok", 1.0)
                 return reply.finish()
@@ -32,9 +31,8 @@ enum ClusterCommands {
     }
 
     private static func status(_ invocation: Invocation, _ node: isolated NodeLoop) async -> Document {
-        var statuses: [ReplicaStatus] = []
-        for loop in node.siblings { statuses += await loop.groupStatuses() }
-        let groups = statuses.sorted { $0.group.rawValue < $1.group.rawValue }.map { Value.document(document(of: $0)) }
+        let replicas = ReplicaReports(loops: node.siblings)
+        let groups = await replicas.statuses().map { Value.document(document(of: $0)) }
         let shared = node.shared
         var reply: Document = [
             "node": .int64(Int64(shared.configuration.node.rawValue)),
@@ -43,8 +41,7 @@ enum ClusterCommands {
             "residentBytes": .int64(Int64(MachineFacts.residentBytes())),
             "connections": .int64(Int64(shared.connectionCount.open)),
         ]
-        var held: [Document] = []
-        for loop in node.siblings { held += await loop.heldTransactions() }
+        let held = await replicas.transactions()
         // Those that somebody waits for, and then the oldest.
         func rank(_ one: Document) -> (Int64, Int64) {
             (one["waiting"]?.int64Exactly ?? 0, one["millis"]?.int64Exactly ?? .max)
@@ -53,11 +50,11 @@ enum ClusterCommands {
         reply.append(
             "transactions", .array(BSONArray(held.sorted { rank($0) > rank($1) }.prefix(100).map { .document($0) })))
         if !shared.warnings.isEmpty { reply.append("warnings", .array(BSONArray(shared.warnings.map { .text($0) }))) }
-        if let levels = node.peers?.levels {
+        if let levels = node.member?.peers.levels {
             reply.append("level", .int32(Int32(levels.level.rawValue)))
             reply.append("newestLevel", .int32(Int32(shared.configuration.newestLevel.rawValue)))
         }
-        if let space = await node.nodeSpace() {
+        if let space = await replicas.space() {
             reply.append(
                 "space",
                 [

@@ -121,16 +121,3 @@ struct CollectionUses: Sendable {
 
     var sorted: [(namespace: String, use: Use)] { uses.sorted { $0.key < $1.key }.map { ($0.key, $0.value) } }
 }
-
-extension NodeLoop {
-    /// After a command that has succeeded: a collection that is made again under a dropped one's name counts from 0.
-    func forgetUses(ofDroppedBy request: ClientRequest) async {
-        guard request.name == "drop" || request.name == "dropDatabase" else { return }
-        for loop in siblings { await loop.forgetUses(of: request) }
-    }
-
-    private func forgetUses(of request: ClientRequest) {
-        guard request.name == "drop" else { return sessions.collectionUses.forget(database: request.database) }
-        if let namespace = request.namespace { sessions.collectionUses.forget(namespace) }
-    }
-}

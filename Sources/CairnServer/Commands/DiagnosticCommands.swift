@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnDatabase
 import CairnProtocol
-import CairnQuery
 import CairnRouter
 import CairnSecurity
 import CairnStorage
@@ -30,7 +29,7 @@ enum DiagnosticCommands {
                     traits: [.openFields, .transactional])
             ) { invocation, node in
                 // Older drivers ask before they log in. They hear what `hello` implies, and nothing about the build.
-                guard node.isStranger(on: invocation.connection) else { return buildInfo }
+                guard node.dispatcher.access.lacksLogin(invocation.connection) else { return buildInfo }
                 return Document(["version", "versionArray", "ok"].map { ($0, buildInfo[$0] ?? .null) })
             },
             .local(
@@ -92,7 +91,7 @@ enum DiagnosticCommands {
                 guard invocation.body["lock"]?.isTruthy != true else {
                     throw QueryError(.commandNotSupported, "fsync with lock: writes cannot be held up")
                 }
-                for loop in node.siblings { await loop.requestFlush() }
+                await node.siblings.onEach { $0.replicas.flushMemtables() }
                 return ["numFiles": .int32(Int32(node.siblings.count)), "ok": .double(1)]
             },
             .local(
@@ -135,8 +134,8 @@ enum DiagnosticCommands {
     /// As in MongoDB the business of one node. It answers when it is done, and clients are served meanwhile.
     private static func compact(_ invocation: Invocation, _ node: isolated NodeLoop) async throws -> Document {
         let name = invocation.body["compact"]?.stringValue ?? ""
-        var work: [(engine: Engine, collection: CollectionID)] = []
-        for loop in node.siblings { work += await loop.replicas(of: name, in: invocation.database) }
+        let database = invocation.database
+        let work = await node.siblings.collect { $0.replicas.engines(of: name, in: database) }
         guard !work.isEmpty else {
             throw QueryError(
                 .namespaceNotFound, "collection '\(invocation.database).\(name)' does not exist on this node")
@@ -145,7 +144,7 @@ enum DiagnosticCommands {
             work.reduce(0) { $0 + $1.engine.statistics.levels.reduce(0) { $0 + Int64(clamping: $1.bytes) } }
         }
         let before = tableBytes()
-        try await node.shared.workers.run(.unbounded(.reads)) { [work] in
+        try await node.shared.workers.run(.unbounded(.reads)) {
             for (engine, collection) in work { try engine.compact(collection) }
         }
         return ["bytesFreed": .int64(before - tableBytes()), "ok": .double(1)]
@@ -187,15 +186,15 @@ enum DiagnosticCommands {
                 "draining": .int32(Int32(connections.draining)),
                 "totalCreated": .int64(Int64(connections.everOpened)),
                 // Bytes of answers that clients have not taken.
-                "unsentBytes": .int64(Int64(connections.unsent.count)),
-                "requestBytes": .int64(Int64(node.shared.requestRoom.withLock { $0.heldBytes })),
-                "waitingForRoom": .int32(Int32(node.shared.requestRoom.withLock { $0.waitingCount })),
+                "unsentBytes": .int64(Int64(node.shared.replyBytes.load(ordering: .relaxed))),
+                "requestBytes": .int64(Int64(node.shared.requestAdmission.withLock { $0.heldBytes })),
+                "waitingForRoom": .int32(Int32(node.shared.requestAdmission.withLock { $0.waitingCount })),
             ],
             "opcounters": .document(node.shared.counters.document),
             "mem": ["bits": .int32(64), "resident": .int64(Int64(memory >> 20)), "supported": .bool(true)],
             "extra_info": .document(MachineFacts.usage()),
         ]
-        for section in await node.trafficSections() { status.append(section.name.string, section.value) }
+        for section in await Traffic.sections(of: node.siblings) { status.append(section.name.string, section.value) }
         return status.appending("ok", 1.0)
     }
 

@@ -1,9 +1,8 @@
 import CairnBSON
 import CairnBase
-import CairnClient
 import CairnDatabase
+import CairnNetwork
 import CairnProtocol
-import CairnQuery
 import CairnReplication
 import CairnRouter
 import CairnScheduling
@@ -35,7 +34,9 @@ enum GroupCallCommand {
         // To check the fields of the usual message one by one would add a tenth to a point read.
         let usual = request.sequences.isEmpty ? GroupCallMessage.contents(of: request.body) : nil
         let fields = usual == nil ? checked : .success(GenericArguments())
-        guard (try? node.admit(request, as: command, checked: fields, on: connection)) != nil else { return false }
+        guard (try? node.dispatcher.access.admit(request, as: command, checked: fields, on: connection)) != nil else {
+            return false
+        }
         connection.isRouting = true
         if let usual {
             call(usual.group, usual.request, for: request, on: connection, node: node)
@@ -46,7 +47,7 @@ enum GroupCallCommand {
         } else {
             let error = QueryError(.badValue, "\(command.name) takes binary data and the number of a group")
             node.write(
-                request.envelope.encode(Router.errorReply(error), requestID: node.sessions.nextRequestID()),
+                request.envelope.encode(Router.errorReply(error), requestID: node.connections.nextRequestID()),
                 to: connection)
         }
         return true
@@ -58,18 +59,18 @@ enum GroupCallCommand {
     ) {
         let id = connection.id
         let loop = node
-        let answerID = node.sessions.nextRequestID()
-        node.call(bytes, group: group, by: .router, among: node.siblings) { answer in
+        let answerID = node.connections.nextRequestID()
+        node.siblings.call(bytes, group: group, by: .router) { answer in
             guard answer.byteCount > LargeMessages.byteCount else {
                 let bytes = encode(answer, to: request, numbered: answerID)
                 return loop.onLoop { loop in
-                    if let connection = loop.sessions.connections[id] { loop.write(bytes, to: connection) }
+                    if let connection = loop.connections[id] { loop.write(bytes, to: connection) }
                 }
             }
             WorkerPools.offload {
                 let pieces = LongAnswers.pieces(of: [encode(answer, to: request, numbered: answerID)[...]])
                 loop.onLoop { loop in
-                    if let connection = loop.sessions.connections[id] { loop.write(pieces, to: connection) }
+                    if let connection = loop.connections[id] { loop.write(pieces, to: connection) }
                 }
             }
         }

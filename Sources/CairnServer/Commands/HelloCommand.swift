@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 import CairnRouter
 import CairnSecurity
 import CairnWire
@@ -61,8 +60,9 @@ enum HelloCommand {
                     "Received a topology version with counter: \(awaited.known.counter) which is greater than the mongos "
                         + "topology version counter: \(counter)")
             }
-            await node.awaitTopologyChange(
-                from: awaited.known, milliseconds: awaited.milliseconds, on: connection)
+            await connection.sleep(milliseconds: awaited.milliseconds, isForTopology: true) {
+                topology.version == awaited.known
+            }
         }
         guard !topology.isShuttingDown else {
             // A driver that opens this connection for a write takes it to another node only if it finds the label.

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 import CairnRouter
 import CairnScheduling
 import CairnSecurity
@@ -47,10 +46,9 @@ enum InventoryCommands {
 
     private static func top(_ invocation: Invocation, _ node: isolated NodeLoop) async throws -> Document {
         // Any node may have dropped one. Without the meta group all are listed: the counts are needed most then.
-        let existing = try? await node.startedRouter.collectionNames(patience: 2_000_000_000)
-        var ofLoops: [CollectionUses] = []
-        for loop in node.siblings { ofLoops.append(await loop.collectionUses) }
-        return await WorkerPools.offload { [ofLoops] in
+        let existing = try? await node.router.listings.collectionNames(patience: 2_000_000_000)
+        let ofLoops = await node.siblings.onEach { $0.dispatcher.profiler.collectionUses }
+        return await WorkerPools.offload {
             var uses = CollectionUses()
             for ofLoop in ofLoops { uses.add(ofLoop) }
             var totals = DocumentBuilder()

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnFiles
-import CairnQuery
 import CairnReplication
 import CairnRouter
 import CairnSecurity
@@ -46,11 +45,9 @@ enum KeyCommands {
         let id = Keyring.name(try upkeep.keyring.rotate())
         node.shared.logger.info("a new data key is in use", metadata: ["key": "\(id)"])
         if invocation.body["rewrite"]?.asBool ?? false {
-            var engines: [Engine] = []
-            for loop in node.siblings { engines += await loop.engines() }
-            upkeep.beginRewriting(engines)
+            upkeep.beginRewriting(await node.siblings.collect { $0.replicas.engines })
         } else {
-            for loop in node.siblings { await loop.requestFlush() }
+            await node.siblings.onEach { $0.replicas.flushMemtables() }
         }
         return ["keyId": .string(BSONString(id)), "ok": .double(1)]
     }

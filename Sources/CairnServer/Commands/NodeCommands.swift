@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 import CairnRaft
 import CairnReplication
 import CairnRouter
@@ -23,7 +22,7 @@ enum NodeCommands {
                 let change = LayoutChange.add(
                     clientAddress: try address("client", invocation), peerAddress: try address("peer", invocation),
                     httpAddress: try address("http", invocation), isAwaited: true)
-                return try await node.welcome(at: try address("peer", invocation), by: change)
+                return try await welcome(at: try address("peer", invocation), by: change, node)
             },
             .local(
                 CommandSpecification(
@@ -33,12 +32,12 @@ enum NodeCommands {
             ) { invocation, node in
                 let id = try number("node", invocation)
                 let asked = node.clock.nanoseconds
-                node.peers?.ping()
+                node.member?.peers.ping()
                 try await Task.sleep(for: .milliseconds(500))
-                guard id != node.shared.configuration.node, node.peers?.lastHeard(id) ?? 0 < asked else {
+                guard id != node.shared.configuration.node, node.member?.peers.lastHeard(id) ?? 0 < asked else {
                     throw QueryError(.illegalOperation, "node \(id.rawValue) is running, so it has its data")
                 }
-                return try await node.welcome(at: node.shared.layout.node(id)?.peerAddress, by: .renew(id))
+                return try await welcome(at: node.shared.layout.node(id)?.peerAddress, by: .renew(id), node)
             },
             change(
                 CommandSpecification(
@@ -114,8 +113,8 @@ enum NodeCommands {
                     help: "forgets {node}, which must be empty", effect: .administers, access: .cluster([.removeShard]))
             ) { invocation, node in
                 let id = try number("node", invocation)
-                let layout = try await node.changeLayout { router, deadline throws(QueryError) in
-                    try await router.removeNode(id, deadline: deadline)
+                let layout = try await changeLayout(node) { router, deadline throws(QueryError) in
+                    try await router.layouts.removeNode(id, deadline: deadline)
                 }
                 return ["layout": .document(layout.document), "ok": .double(1)]
             },
@@ -124,7 +123,7 @@ enum NodeCommands {
                     [CommandField("cairnNodeGroups"), CommandField("node", .number)],
                     help: "the groups of which {node} holds a replica", effect: .reads, access: .cluster([.listShards]))
             ) { invocation, node in
-                let groups = try await node.startedRouter.groups(
+                let groups = try await node.router.layouts.groups(
                     on: try number("node", invocation), deadline: node.clock.nanoseconds + 10_000_000_000)
                 return ["groups": .array(BSONArray(groups.map { .int64(Int64($0.rawValue)) })), "ok": .double(1)]
             },
@@ -136,8 +135,8 @@ enum NodeCommands {
     ) -> Command {
         .local(specification) { invocation, node in
             let change = try make(invocation)
-            let layout = try await node.changeLayout { router, deadline throws(QueryError) in
-                try await router.changeLayout(change, deadline: deadline)
+            let layout = try await changeLayout(node) { router, deadline throws(QueryError) in
+                try await router.layouts.change(change, deadline: deadline)
             }
             return ["layout": .document(layout.document), "ok": .double(1)]
         }
@@ -156,35 +155,36 @@ enum NodeCommands {
         }
         return text
     }
-}
 
-extension NodeLoop {
     /// Makes a change, and answers with what the folder of the node at that peer address is made from.
-    fileprivate func welcome(at peer: String?, by change: LayoutChange) async throws(QueryError) -> Document {
+    private static func welcome(
+        at peer: String?, by change: LayoutChange, _ node: isolated NodeLoop
+    ) async throws(QueryError) -> Document {
         // The folder is to know what the cluster requires, even if that was closed a moment ago.
-        await settleRequirements()
-        let layout = try await changeLayout { router, deadline throws(QueryError) in
-            try await router.changeLayout(change, deadline: deadline)
+        await node.siblings.settleRequirements()
+        let layout = try await changeLayout(node) { router, deadline throws(QueryError) in
+            try await router.layouts.change(change, deadline: deadline)
         }
-        guard let id = layout.nodes.first(where: { $0.peerAddress == peer })?.id, let storage else {
+        guard let id = layout.nodes.first(where: { $0.peerAddress == peer })?.id, let storage = node.member?.storage
+        else {
             throw QueryError(.nodeNotFound, "the cluster has changed meanwhile: see 'cairn node list'")
         }
         return [
-            "node": .int64(Int64(id.rawValue)), "cluster": .text(shared.configuration.clusterName),
+            "node": .int64(Int64(id.rawValue)), "cluster": .text(node.shared.configuration.clusterName),
             "life": .document(storage.identity.life.document), "layout": .document(layout.document),
             "hasRun": .bool(storage.acquaintances.knows(id)), "ok": 1.0,
         ]
     }
 
     /// Has the meta group change the layout, and goes by the result at once.
-    fileprivate func changeLayout(
-        _ change: (Router, UInt64) async throws(QueryError) -> ClusterLayout
+    private static func changeLayout(
+        _ node: isolated NodeLoop, _ change: (Router, UInt64) async throws(QueryError) -> ClusterLayout
     ) async throws(QueryError) -> ClusterLayout {
-        guard let router, host != nil else {
+        guard node.member != nil else {
             throw QueryError(.illegalOperation, "a router has no nodes: ask one of the cluster's nodes")
         }
-        let layout = try await change(router, clock.nanoseconds + 10_000_000_000)
-        siblings[0].onLoop { $0.platform?.publish(layout) }
+        let layout = try await change(node.router, node.clock.nanoseconds + 10_000_000_000)
+        node.siblings[0].onLoop { $0.member?.platform.publish(layout) }
         return layout
     }
 }

@@ -53,7 +53,7 @@ enum ProfileCommand {
         case .string(let text)? where text == "unset": change.filter = .unset
         case .document(let source)?:
             let filter = StoredFilter(source)
-            if source.byteCount > StoredFilter.shortBytesMax { try await node.startedRouter.apart { filter.prepare() } }
+            if source.byteCount > StoredFilter.shortBytesMax { try await node.router.offload { filter.prepare() } }
             if let mistake = filter.knownMistake { throw mistake }
             change.filter = .set(filter)
         default: throw QueryError(.badValue, "Expected an object, or the string 'unset'.")

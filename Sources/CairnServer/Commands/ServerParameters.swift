@@ -20,9 +20,11 @@ enum ServerParameters {
         ServerParameter(
             name: "authenticationMechanisms", read: { _ in ["MONGODB-X509", "SCRAM-SHA-1", "SCRAM-SHA-256"] },
             write: nil),
-        ServerParameter(name: "cursorTimeoutMillis", read: { .int64($0.cursorTimeoutMilliseconds) }) { value, node in
+        ServerParameter(
+            name: "cursorTimeoutMillis", read: { .int64(Int64($0.router.options.cursorIdleNanoseconds / 1_000_000)) }
+        ) { value, node in
             let milliseconds = try whole(value, "cursorTimeoutMillis", 1...Int64(Int32.max) * 1_000)
-            for loop in node.siblings { await loop.setCursorTimeout(milliseconds: milliseconds) }
+            await node.siblings.onEach { $0.router.setCursorTimeout(nanoseconds: UInt64(milliseconds) * 1_000_000) }
         },
         ServerParameter(
             name: "enableTestCommands", read: { .bool($0.shared.configuration.testCommandsEnabled) }, write: nil),
@@ -45,15 +47,18 @@ enum ServerParameters {
             write: nil),
         ServerParameter(
             name: "transactionLifetimeLimitSeconds",
-            read: { .int32(Int32(($0.router?.options.transactionNanoseconds ?? 0) / 1_000_000_000)) }
+            read: { .int32(Int32($0.router.options.transactionNanoseconds / 1_000_000_000)) }
         ) { value, node in
             let seconds = try whole(value, "transactionLifetimeLimitSeconds", 1...60)
-            for loop in node.siblings { await loop.setTransactionLifetime(seconds: seconds) }
+            await node.siblings.onEach {
+                $0.router.setTransactionLifetime(nanoseconds: UInt64(seconds) * 1_000_000_000)
+            }
         },
-        ServerParameter(name: "ttlMonitorSleepSecs", read: { .int32(Int32(clamping: $0.expirySleepSeconds)) }) {
+        ServerParameter(name: "ttlMonitorSleepSecs", read: { .int32(Int32(clamping: $0.replicas.expirySleepSeconds)) })
+        {
             value, node in
             let seconds = Int(try whole(value, "ttlMonitorSleepSecs", 1...Int64(Int32.max)))
-            for loop in node.siblings { await loop.setExpirySleep(seconds: seconds) }
+            await node.siblings.onEach { $0.replicas.expirySleepSeconds = seconds }
         },
     ]
 
@@ -153,24 +158,5 @@ enum ServerParameters {
                     + "\(range.upperBound)")
         }
         return number
-    }
-}
-
-extension NodeLoop {
-    fileprivate func setExpirySleep(seconds: Int) {
-        expirySleepSeconds = seconds
-        for group in replicas.table.groupsInOrder { group.setExpirySleep(seconds: seconds) }
-    }
-
-    fileprivate func setTransactionLifetime(seconds: Int64) {
-        router?.setTransactionLifetime(nanoseconds: UInt64(seconds) * 1_000_000_000)
-    }
-
-    fileprivate var cursorTimeoutMilliseconds: Int64 {
-        Int64(clamping: (router?.options.cursorIdleNanoseconds ?? 0) / 1_000_000)
-    }
-
-    fileprivate func setCursorTimeout(milliseconds: Int64) {
-        router?.setCursorTimeout(nanoseconds: UInt64(milliseconds) * 1_000_000)
     }
 }

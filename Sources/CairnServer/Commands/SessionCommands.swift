@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 import CairnRouter
 import CairnScheduling
 import CairnSecurity
@@ -14,11 +13,11 @@ enum SessionCommands {
                 CommandSpecification(
                     [CommandField("startSession")],
                     help: "makes a session id", effect: .administers, access: .anyUser)
-            ) { _, node in
-                [
-                    "id": ["id": .binary(Binary(node.sessions.randomUUID(), subtype: .uuid))],
-                    "timeoutMinutes": .int32(30), "ok": .double(1),
-                ]
+            ) { _, _ in
+                // A version 4 UUID.
+                var id = randomBytes(16)
+                (id[6], id[8]) = (id[6] & 0x0F | 0x40, id[8] & 0x3F | 0x80)
+                return ["id": ["id": .binary(Binary(id, subtype: .uuid))], "timeoutMinutes": .int32(30), "ok": 1.0]
             },
             .local(
                 CommandSpecification(
@@ -27,7 +26,7 @@ enum SessionCommands {
                     access: .anyUser, traits: [.stable])
             ) { invocation, node in
                 let selection = own(try await sessions(invocation), invocation, node)
-                await node.endSessionsOfNode(selection, besides: invocation.connection.id)
+                await node.dispatcher.sessions.end(selection, besides: invocation.connection.id)
                 return ["ok": .double(1)]
             },
             .local(
@@ -37,11 +36,7 @@ enum SessionCommands {
                     traits: [.stable])
             ) { invocation, node in
                 let ids = try await sessions(invocation)
-                let user = invocation.connection.login.account?.name
-                for (number, share) in SessionSelection(ids: ids, of: nil).shares.enumerated() {
-                    if number > 0 { await node.clock.yield() }
-                    for loop in node.siblings { await loop.noteUse(ofSessions: share.ids ?? [], by: user) }
-                }
+                await node.dispatcher.sessions.refresh(ids, by: invocation.connection.login.account?.name)
                 return ["ok": .double(1)]
             },
             .local(
@@ -69,7 +64,8 @@ enum SessionCommands {
 
     /// Sessions of the caller's own.
     private static func own(_ ids: [Binary]?, _ invocation: Invocation, _ node: isolated NodeLoop) -> SessionSelection {
-        SessionSelection(ids: ids, of: node.heldAccount(on: invocation.connection).map { [$0.name] })
+        SessionSelection(
+            ids: ids, of: node.dispatcher.access.enforcedAccount(on: invocation.connection).map { [$0.name] })
     }
 
     /// Ends sessions here and on all other nodes.
@@ -78,9 +74,9 @@ enum SessionCommands {
     private static func kill(
         _ selections: [SessionSelection], _ invocation: Invocation, _ node: isolated NodeLoop
     ) async throws -> Document {
-        for selection in selections { await node.endSessionsOfNode(selection, besides: invocation.connection.id) }
-        let requests = await WorkerPools.offload { selections.flatMap(\.shares).map(\.request) }
-        try await node.startedRouter.askOtherNodes(requests, to: "end the sessions")
+        for selection in selections { await node.dispatcher.sessions.end(selection, besides: invocation.connection.id) }
+        let requests = await WorkerPools.offload { selections.flatMap(\.batches).map(\.request) }
+        try await node.router.caller.askOtherNodes(requests, to: "end the sessions")
         return ["ok": .double(1)]
     }
 
@@ -94,9 +90,9 @@ enum SessionCommands {
         guard let patterns = invocation.body.first?.value.asArray else {
             throw QueryError(.typeMismatch, "killAllSessionsByPattern takes an array of patterns, which may be empty")
         }
-        await node.readUsers()
+        await node.dispatcher.users.refresh()
         let directory = node.shared.users.directory
-        let selections = try await node.startedRouter.apart { () throws(QueryError) in
+        let selections = try await node.router.offload { () throws(QueryError) in
             var reader = SessionPatterns(directory)
             return try reader.selections(of: patterns)
         }

@@ -31,17 +31,10 @@ struct Traffic: Sendable {
         case .none: break
         }
     }
-}
-
-extension NodeLoop {
-    var collectionUses: CollectionUses { sessions.collectionUses }
-
-    private var counted: (traffic: Traffic, cursors: Int) { (sessions.traffic, router?.openCursors ?? 0) }
 
     /// The sections of `serverStatus` that all loops of the node have a part in.
-    func trafficSections() async -> Document {
-        var loops: [(traffic: Traffic, cursors: Int)] = []
-        for loop in siblings { loops.append(await loop.counted) }
+    static func sections(of loops: [NodeLoop]) async -> Document {
+        let loops = await loops.onEach { (traffic: $0.connections.traffic, cursors: $0.router.cursors.table.count) }
         func sum(_ count: (Traffic) -> Int) -> Value { .int64(Int64(loops.reduce(0) { $0 + count($1.traffic) })) }
         let documents: Value = [
             "deleted": sum(\.deleted), "inserted": sum(\.inserted), "returned": sum(\.returned),

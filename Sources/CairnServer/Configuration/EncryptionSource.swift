@@ -1,6 +1,5 @@
 import CairnFiles
-import Foundation
-import Synchronization
+import Subprocess
 
 /// Where a node gets its master key from.
 public enum EncryptionSource: Sendable, Hashable {
@@ -16,12 +15,12 @@ public enum EncryptionSource: Sendable, Hashable {
     /// - Parameter seconds: How long a command may take; a key service that does not answer must not keep a node from
     ///   saying why it does not start.
     /// - Throws: ``ConfigurationError`` that says which setting gave no key, and why. The key is in no error.
-    public func masterKey(commandWithin seconds: Int = 60) throws(ConfigurationError) -> MasterKey {
-        try masterKey(of: "encryption.key", commandWithin: seconds)
+    public func masterKey(commandWithin seconds: Int = 60) async throws(ConfigurationError) -> MasterKey {
+        try await masterKey(of: "encryption.key", commandWithin: seconds)
     }
 
     /// - Parameter setting: how errors call the key.
-    func masterKey(of setting: String, commandWithin seconds: Int = 60) throws(ConfigurationError) -> MasterKey {
+    func masterKey(of setting: String, commandWithin seconds: Int = 60) async throws(ConfigurationError) -> MasterKey {
         let key: String
         do {
             switch self {
@@ -34,7 +33,7 @@ public enum EncryptionSource: Sendable, Hashable {
             case .command(let command):
                 key = "\(setting)-command"
                 return try Self.parse(
-                    try Self.output(of: command, key, within: seconds), key, source: "the output of '\(command)'")
+                    await Self.output(of: command, key, within: seconds), key, source: "the output of '\(command)'")
             }
         } catch let error as FileError {
             throw ConfigurationError(
@@ -54,52 +53,35 @@ public enum EncryptionSource: Sendable, Hashable {
         }
     }
 
-    /// The first 4 KiB that the command prints, if it ends well and in time.
-    private static func output(of command: String, _ key: String, within seconds: Int) throws -> [UInt8] {
-        let process = Process()
-        let pipe = Pipe()
-        process.executableURL = URL(fileURLWithPath: "/bin/sh")
-        process.arguments = ["-c", command]
-        process.standardOutput = pipe
-        try process.run()
-        let reading = pipe.fileHandleForReading
-        let result = CommandResult()
-        Thread.detachNewThread {
-            let output = Result { try reading.read(upToCount: 4096) ?? Data() }
-            try? reading.close()
-            process.waitUntilExit()
-            result.finish(output)
+    /// What the command prints, if it ends well and in time.
+    private static func output(of command: String, _ key: String, within seconds: Int) async throws -> [UInt8] {
+        @Sendable func failure(_ problem: String) -> ConfigurationError {
+            ConfigurationError(key: key, problem: "'\(command)' \(problem)", fix: "try it in a shell")
         }
-        guard let output = try result.wait(seconds: seconds) else {
-            // With what it started, where it has a process group of its own.
-            let id = process.processIdentifier
-            kill(getpgid(id) == id ? -id : id, SIGKILL)
-            throw ConfigurationError(
-                key: key, problem: "'\(command)' has not ended within \(seconds) seconds",
-                fix: "try it in a shell")
+        let (status, output) = try await withThrowingTaskGroup(of: (TerminationStatus, [UInt8]).self) { group in
+            group.addTask {
+                // In a process group of its own, so that what it has started ends with it.
+                var options = PlatformOptions()
+                options.processGroupID = 0
+                options.teardownSequence = [
+                    .send(signal: .kill, toProcessGroup: true, allowedDurationToNextStep: .seconds(1))
+                ]
+                let result = try await run(
+                    .path("/bin/sh"), arguments: ["-c", command], platformOptions: options,
+                    input: .currentStandardInput, output: .bytes(limit: 4096), error: .currentStandardError)
+                return (result.terminationStatus, result.standardOutput)
+            }
+            group.addTask {
+                try await Task.sleep(for: .seconds(seconds))
+                throw failure("has not ended within \(seconds) seconds")
+            }
+            defer { group.cancelAll() }
+            return try await group.next()!
         }
-        guard process.terminationStatus == 0 else {
-            throw ConfigurationError(
-                key: key, problem: "'\(command)' ended with \(process.terminationStatus)",
-                fix: "try it in a shell")
+        switch status {
+        case .exited(0): return output
+        case .exited(let code): throw failure("ended with \(code)")
+        case .signaled(let signal): throw failure("ended with signal \(signal)")
         }
-        return Array(output)
-    }
-}
-
-/// What a command printed, for the thread that waits for it.
-private final class CommandResult: Sendable {
-    private let output = Mutex<Result<Data, any Error>?>(nil)
-    private let isDone = DispatchSemaphore(value: 0)
-
-    func finish(_ result: Result<Data, any Error>) {
-        output.withLock { $0 = result }
-        isDone.signal()
-    }
-
-    /// Nil when the time is over.
-    func wait(seconds: Int) throws -> Data? {
-        guard isDone.wait(timeout: .now() + .seconds(seconds)) == .success else { return nil }
-        return try output.withLock { $0 }?.get()
     }
 }

@@ -1,7 +1,7 @@
 import CairnBSON
 import CairnBase
-import CairnClient
 import CairnDefects
+import CairnNetwork
 import CairnProtocol
 import CairnRaft
 import CairnReplication
@@ -62,11 +62,11 @@ public struct SocketEndpoint: Hashable, Sendable, CustomStringConvertible {
 
     /// Reads `HOST:PORT` or `[IPV6]:PORT`; nil when there is no port or it is not in 1...65535.
     public init?(parsing text: String) {
-        guard let (host, port) = ConnectionString.hostAndPort(text) else { return nil }
-        self.init(host: host, port: port)
+        guard let parsed = HostPort(parsing: text) else { return nil }
+        self.init(host: parsed.host, port: parsed.port)
     }
 
-    public var description: String { ConnectionString.address(host: host, port: port) }
+    public var description: String { HostPort(host: host, port: port).description }
 }
 
 /// Everything that a node is told before it starts.

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 
 /// When a fail point acts: how many of the commands that it could meet it lets pass, and how many it then hits.
 struct FailPointMode: Sendable, Hashable {

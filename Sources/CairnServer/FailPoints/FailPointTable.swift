@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 import CairnRouter
 import CairnSecurity
 import Synchronization
@@ -26,7 +25,7 @@ final class FailPointTable: Sendable {
             // Drivers' tests of change streams set it: the error gets the label that a stream's own would.
             data.set("failCommands", ["getMore"])
             let code = data["errorCode"]?.int64Exactly.flatMap(Int32.init(exactly:)).map { ErrorCode($0) }
-            if code.map(Router.isResumable) == true { data.set("errorLabels", ["ResumableChangeStreamError"]) }
+            if code?.resumesStream == true { data.set("errorLabels", ["ResumableChangeStreamError"]) }
         } else if name != "failCommand" {
             throw QueryError(.failPointSetFailed, "\(name) not found")
         }

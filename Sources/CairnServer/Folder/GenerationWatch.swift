@@ -22,8 +22,7 @@ struct GenerationWatch: Sendable {
         var (countedBatches, due) = (UInt64(0), ContinuousClock.now)
         repeat {
             try? await Task.sleep(for: .seconds(1))
-            var batches: UInt64 = 0
-            for loop in loops { batches += await loop.logBatches }
+            let batches = await loops.onEach { $0.replicas.host?.statistics.logBatches ?? 0 }.reduce(0, +)
             // An older release that comes back would drop the number from the folder.
             let advances =
                 batches > countedBatches && (Task.isCancelled || due <= .now) && peers.levels.level >= .safeguards
@@ -38,8 +37,4 @@ struct GenerationWatch: Sendable {
             }
         } while !Task.isCancelled
     }
-}
-
-extension NodeLoop {
-    fileprivate var logBatches: UInt64 { host?.statistics.logBatches ?? 0 }
 }

@@ -6,7 +6,7 @@ extension NodeConfiguration {
     /// The data keys of the folder, opened with the master key; nil where data is in the clear.
     ///
     /// A keyring that only the previous master key opens is locked with the new one.
-    func openKeyring(on fileSystem: PosixFileSystem, logger: Logger? = nil) throws -> Keyring? {
+    func openKeyring(on fileSystem: PosixFileSystem, logger: Logger? = nil) async throws -> Keyring? {
         let path = "\(dataDirectory)/keyring"
         guard let encryption else {
             guard try !fileSystem.exists(path) else {
@@ -16,7 +16,7 @@ extension NodeConfiguration {
             }
             return nil
         }
-        let master = try encryption.masterKey()
+        let master = try await encryption.masterKey()
         if case .file(let file) = encryption, isReadableByAll(file) {
             let problem = ConfigurationError(
                 key: "encryption.key-file", problem: "every user of the machine can read \(file)",
@@ -28,7 +28,7 @@ extension NodeConfiguration {
         do {
             do { return try Keyring.open(path, master: master, in: fileSystem) } catch {
                 guard error.code == .wrongKey, let previousEncryption else { throw error }
-                let previous = try previousEncryption.masterKey(of: "encryption.previous-key")
+                let previous = try await previousEncryption.masterKey(of: "encryption.previous-key")
                 let keyring = try Keyring.relock(path, from: previous, to: master, in: fileSystem)
                 logger?.notice("the folder has a new master key, and needs the previous one no more")
                 return keyring

@@ -59,8 +59,7 @@ struct NodeIdentity: Hashable, Sendable {
         var document: Document = [
             "cluster": .string(BSONString(cluster)), "node": .int64(Int64(node.rawValue)),
             "groups": .int64(Int64(groups)), "replicas": .int64(Int64(replicas)),
-            // Releases that name no level need `nodes`, so they stop here and touch nothing of a later level.
-            level == .first ? "nodes" : "founders": .array(BSONArray(founders.map { .int64(Int64($0.rawValue)) })),
+            "founders": .array(BSONArray(founders.map { .int64(Int64($0.rawValue)) })),
             "folder": .int64(Int64(bitPattern: folder)), "acquaintances": .array(BSONArray(acquaintances)),
         ]
         if level != .first { document.append("level", .int32(Int32(level.rawValue))) }

@@ -37,8 +37,8 @@ package struct NodeRecovery {
     ///   - addsReport: whether this node's report may still be put there.
     /// - Throws: ``ConfigurationError`` when the folder is not that node's, is in use, or cannot be opened, and when
     ///   the reports do not fit it; what the log says when it cannot be read at all.
-    package init(_ configuration: NodeConfiguration, survivors: String?, addsReport: Bool) throws {
-        let folder = try SurvivorFolder(configuration)
+    package init(_ configuration: NodeConfiguration, survivors: String?, addsReport: Bool) async throws {
+        let folder = try await SurvivorFolder(configuration)
         let reports = survivors.map { ReportFolder($0) }
         self.folder = folder
         self.reports = reports
@@ -113,7 +113,7 @@ private struct SurvivorFolder {
 
     var directory: String { configuration.dataDirectory }
 
-    init(_ configuration: NodeConfiguration) throws {
+    init(_ configuration: NodeConfiguration) async throws {
         let plain = PosixFileSystem()
         let directory = configuration.dataDirectory
         guard let identity = try NodeIdentity.read(in: directory, plain) else {
@@ -126,7 +126,7 @@ private struct SurvivorFolder {
         try identity.requireLevel(atMost: configuration.newestLevel, directory)
         self.configuration = configuration
         self.identity = identity
-        fileSystem = PosixFileSystem(keyring: try configuration.openKeyring(on: plain))
+        fileSystem = PosixFileSystem(keyring: try await configuration.openKeyring(on: plain))
         layout = try StoredLayout.read(in: directory, plain) ?? configuration.layout
         replicas = ReplicaFolders(in: "\(directory)/groups", plain)
     }

@@ -93,22 +93,22 @@ final class NodeStorage: Sendable {
     ///
     /// - Throws: ``ConfigurationError`` when another process uses the folder or it belongs to another node; what the
     ///   log says when it is damaged.
-    static func open(_ configuration: NodeConfiguration, logger: Logger) throws -> NodeStorage {
+    static func open(_ configuration: NodeConfiguration, logger: Logger) async throws -> NodeStorage {
         let plain = PosixFileSystem()
         let directory = configuration.dataDirectory
         try plain.createDirectory(directory)
         let lock = try lock(directory, on: plain)
         let headroom = Headroom(in: directory, reserveBytes: UInt64(configuration.spaceReserveBytes))
-        var founder = NodeIdentity(configuration)
-        // Until a peer says otherwise, a new cluster is of one build.
-        founder.sharedRules = Collation.rulesVersion
-        let identity = try founder.claim(directory, plain)
+        var identity = try NodeIdentity(configuration).claim(directory, plain)
+        // A cluster at the first level is new or was upgraded as a whole, so it is of one build until a peer says
+        // otherwise. Writes may be waiting for its indexes to be rebuilt, which must not need every node.
+        if identity.level == .first { identity.sharedRules = Collation.rulesVersion }
         try identity.requireLevel(atMost: configuration.newestLevel, directory)
         do { try plain.restrictToOwner(directory, with: NodeFolder.ownNames) } catch {
             logger.warning("other users may be able to read the data folder", metadata: ["reason": "\(error)"])
         }
         try ReplicaFolders(in: "\(directory)/groups", plain).removeUnfinished()
-        let fileSystem = PosixFileSystem(keyring: try configuration.openKeyring(on: plain, logger: logger))
+        let fileSystem = PosixFileSystem(keyring: try await configuration.openKeyring(on: plain, logger: logger))
         var logOptions = SharedLogOptions()
         logOptions.spaceReserveBytes = UInt64(configuration.spaceReserveBytes)
         logOptions.segmentsReclaimedAtOnce = 1
@@ -193,7 +193,7 @@ final class NodeStorage: Sendable {
         let replica = try DataGroup(
             group: group, node: configuration.node, directory: folders.path(of: group), fileSystem: fileSystem,
             clock: loop.clock, readers: makeReaders(for: loop), options: options,
-            databaseOptions: databaseOptions(loop.shared), backgroundPace: loop.replicas.backgroundPace,
+            databaseOptions: databaseOptions(loop.shared), backgroundThrottle: loop.replicas.backgroundThrottle,
             openEngine: openEngine)
         return (replica, isNewcomer)
     }

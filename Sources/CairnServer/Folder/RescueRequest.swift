@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnFiles
-import CairnQuery
 import CairnScheduling
 import CairnSecurity
 import Logging
@@ -23,8 +22,8 @@ public struct RescueRequest: Sendable {
         let body: Document = ["createUser": .text(name), "pwd": .text(password), "roles": ["root"]]
         var command = try DirectoryCommand(.createUser, body, in: "admin")
         try command.derive(
-            iterations: NodeConfiguration(standaloneIn: "").passwordIterations, random: NodeLoop.randomBytes)
-        let change = try command.change(of: Directory(), random: NodeLoop.randomBytes)
+            iterations: NodeConfiguration(standaloneIn: "").passwordIterations, random: randomBytes)
+        let change = try command.change(of: Directory(), random: randomBytes)
         try fileSystem.replace(path, with: Array(change.document.bytes))
     }
 
@@ -43,7 +42,7 @@ public struct RescueRequest: Sendable {
         while (try? await Task.sleep(for: .seconds(1))) != nil {
             do {
                 guard let user = try await WorkerPools.offload({ Result { try read() } }).get() else { continue }
-                try await loop.rescue(user)
+                try await store(user, on: loop)
                 try await WorkerPools.offload { Result { try remove() } }.get()
             } catch {
                 guard exchange(&lastProblem, with: "\(error)") != "\(error)" else { continue }
@@ -60,15 +59,13 @@ public struct RescueRequest: Sendable {
         }
         return user
     }
-}
 
-extension NodeLoop {
-    fileprivate func rescue(_ user: User) async throws {
-        _ = try await withTaskExecutorPreference(tasks) { try await changeUsers { _ in .user(user) } }
-        shared.logger.warning(
+    private func store(_ user: User, on loop: NodeLoop) async throws {
+        _ = try await loop.perform { try await $0.dispatcher.users.change { _ in .user(user) } }
+        loop.shared.logger.warning(
             "a user was rescued by way of the data folder",
             metadata: ["user": "\(user.name.description.debugDescription)"])
-        await shared.audit?.add(
+        await loop.shared.audit?.add(
             AuditEvent(
                 kind: .user, action: "rescueUser", user: nil, client: "", namespace: "admin", result: 0,
                 details: ["name": .string(user.name.name)]))

@@ -6,23 +6,28 @@ import CairnRaft
 import CairnReplica
 import CairnReplication
 import CairnScheduling
+import CairnStorage
 import Logging
 import NIOCore
 
 /// The replicas that live on one event loop, and the Raft host under them.
 ///
-/// Work that arrived in one turn of the loop is gathered and carried out together at the turn's end (``flush()``): one
-/// log batch, one frame a peer.
+/// Work that arrived in one loop iteration is gathered and carried out together at its end (``flush()``): one log
+/// batch, one frame a peer.
 ///
 /// - Note: not `Sendable`; its ``NodeLoop`` owns it.
 final class HostedReplicas {
     /// Nil on a router, and once the replicas are closed.
-    var host: GroupHost?
+    private(set) var host: GroupHost?
     let table = ReplicaTable()
     /// Whom the replicas on the node's other loops follow.
     var leadersOfSiblings: [GroupID: NodeID] = [:]
     /// Of what the groups do in the background.
-    let backgroundPace = BackgroundPace()
+    let backgroundThrottle = BackgroundThrottle()
+    /// `ttlMonitorSleepSecs`.
+    var expirySleepSeconds: Int {
+        didSet { for group in table.groupsInOrder { group.setExpirySleep(seconds: expirySleepSeconds) } }
+    }
 
     private let eventLoop: any EventLoop
     private let clock: LoopClock
@@ -31,16 +36,58 @@ final class HostedReplicas {
     private var goesOnAfterOthers = false
     private var isFlushing = false
 
-    init(eventLoop: any EventLoop, clock: LoopClock, logger: Logger) {
+    init(eventLoop: any EventLoop, clock: LoopClock, shared: NodeShared) {
         self.eventLoop = eventLoop
         self.clock = clock
-        self.logger = logger
+        logger = shared.logger
+        expirySleepSeconds = shared.configuration.expirySleepSeconds
     }
 
     // Safety: the owner is an actor whose executor is this loop, so every call is made on it.
     private var loop: NIOIsolatedEventLoop { eventLoop.assumeIsolatedUnsafeUnchecked() }
 
     // MARK: - Life
+
+    func open(on host: GroupHost) {
+        self.host = host
+        host.isSliceSpent = { [clock] in clock.isSliceSpent }
+        host.onGroupFailure = { [logger] error in
+            logger.error("a replica has trouble", metadata: ["reason": "\(error)"])
+        }
+        host.onSpaceChange = { [logger] space in
+            let metadata: Logger.Metadata = [
+                "free": "\(space.freeBytes)", "reserve": "\(space.reserveBytes)", "state": "\(space.state)",
+            ]
+            if space.state == .ample {
+                logger.notice("the disk has room again, writes go on", metadata: metadata)
+            } else {
+                logger.error("the disk is nearly full: deletes are taken, if anything", metadata: metadata)
+            }
+        }
+    }
+
+    /// Tells the groups the time, and ends the process if the host has failed.
+    func tick(now: UInt64) {
+        guard let host else { return }
+        let stalls = host.statistics.logStalls
+        host.tick(now: now)
+        if host.statistics.logStalls != stalls {
+            logger.warning("a write to the Raft log takes too long, the node gives its leaderships away")
+        }
+        flush()
+        if let failure = host.failure {
+            logger.critical("the node cannot go on", metadata: ["reason": "\(failure)"])
+            fatalExit()
+        }
+    }
+
+    /// Hands every leadership to another node; true once there is none left.
+    func drain() -> Bool {
+        guard let host else { return true }
+        host.beginShutdown()
+        setNeedsFlush()
+        return host.isDrained
+    }
 
     /// Closes the tablets; nothing may use them afterwards.
     func close() {
@@ -55,13 +102,30 @@ final class HostedReplicas {
         host = nil
     }
 
+    // MARK: - Tablets
+
+    /// Begins to write what the tablets hold in memory to tables.
+    func flushMemtables() { for group in table.groupsInOrder { group.advanceDurability() } }
+
+    /// The engines of the replicas on this loop.
+    var engines: [Engine] { table.groupsInOrder.map(\.database.engine) }
+
+    /// The engines that have some of a collection, and its number.
+    func engines(of name: String, in database: String) -> [(engine: Engine, collection: CollectionID)] {
+        table.groupsInOrder.flatMap { group in
+            // One that was replaced has the same name for a while.
+            group.database.descriptors.filter { $0.name == name && $0.database == database }
+                .map { (group.database.engine, $0.id) }
+        }
+    }
+
     // MARK: - What comes in
 
     /// Carries out a request to a group's replica on this loop.
     func execute(
         _ request: GroupRequest, in group: GroupID, completion: @escaping (Result<GroupReply, GroupFailure>) -> Void
     ) {
-        // Writes wait for their turn in their group.
+        // Writes are queued by their group.
         if !request.operation.isWrite, clock.scheduler.mustDefer(in: Lane(request)) {
             return clock.scheduler.deferStep(in: Lane(request)) { [self] in start(request, in: group, completion) }
         }
@@ -110,9 +174,9 @@ final class HostedReplicas {
     /// Whom the node's replica takes for the leader, on whichever loop that lives.
     func leader(of group: GroupID) -> NodeID? { host?.leader(of: group) ?? leadersOfSiblings[group] }
 
-    // MARK: - The end of a turn
+    // MARK: - The end of an iteration
 
-    /// Sees to it that what has gathered is carried out at the end of this turn of the loop.
+    /// Sees to it that what has gathered is carried out at the end of this loop iteration.
     func setNeedsFlush() {
         guard !flushScheduled, host != nil else { return }
         flushScheduled = true
@@ -124,14 +188,14 @@ final class HostedReplicas {
         }
     }
 
-    func flush() {
+    private func flush() {
         guard let host, !isFlushing else { return }
         isFlushing = true
         defer { isFlushing = false }
         // What the host applies has answers to give, which clients wait for: that is the second pass.
         for _ in 0..<2 {
             guard flushOnce(host) else { return }
-            // More than a turn has time for: sockets and timers first.
+            // More than one time slice: sockets and timers first.
             if clock.isSliceSpent { return goOnAfterOthers() }
         }
         setNeedsFlush()

@@ -8,7 +8,7 @@ import NIOCore
 
 /// The node's real peers, data folder, tasks and log, for the `NodeRuntime` of one event loop.
 ///
-/// - Note: not `Sendable`; its ``NodeLoop`` owns it.
+/// - Note: not `Sendable`; its ``ClusterMember`` owns it.
 final class LoopPlatform: NodePlatform {
     private unowned let loop: NodeLoop
     private let shared: NodeShared
@@ -74,7 +74,7 @@ final class LoopPlatform: NodePlatform {
     ) throws -> (replica: DataGroup, stateMachine: any ReplicatedStateMachine, isNewcomer: Bool) {
         let (replica, isNewcomer) = try loop.assumeIsolated { [storage] loop in
             let (replica, isNewcomer) = try storage.openGroup(group, isNew: isNew, on: loop)
-            replica.setExpirySleep(seconds: loop.expirySleepSeconds)
+            replica.setExpirySleep(seconds: loop.replicas.expirySleepSeconds)
             // The routers of the other loops would else go on asking a former leader, for seconds if that is silent.
             let others = loop.siblings.filter { $0 !== loop }
             replica.onLeaderChange = { leader in

@@ -20,7 +20,7 @@ final class LoopReplicas: LocalReplicas {
         let bound = NIOLoopBound(ShareCollector(count: wanted.count, completion: completion), eventLoop: home)
         loop.assumeIsolated { loop in
             for sibling in loop.siblings {
-                let places = wanted.indices.filter { loop.loop(of: wanted[$0].group) === sibling }
+                let places = wanted.indices.filter { loop.siblings.home(of: wanted[$0].group) === sibling }
                 if places.isEmpty { continue }
                 let share = places.map { wanted[$0] }
                 if sibling === loop {

@@ -1,6 +1,6 @@
 import CairnBSON
 import CairnBase
-import CairnClient
+import CairnNetwork
 import CairnProtocol
 import CairnScheduling
 import CairnWire
@@ -28,6 +28,8 @@ final class ClientConnection {
     static let bytesAtOnce = 8 << 10
     /// Memory for answers that an idle connection keeps.
     private static let keptBytesMax = 2 << 10
+    /// Connections that a periodic check closes: each costs a system call, and the next second is soon enough.
+    static let closedPerSecondMax = 500
 
     let id: ConnectionID
     let channel: any Channel
@@ -36,10 +38,10 @@ final class ClientConnection {
     private(set) var waiting: Deque<ArraySlice<UInt8>> = []
     private var waitingBytes = 0
     /// The long message behind those, while it is incomplete.
-    var incoming: IncomingMessage?
-    var claim: RoomClaim?
+    var partialMessage: RequestMemory.PartialMessage?
+    var reservation = RequestMemory.Reservation()
     /// Whether a routing client sends its calls here. Those of many callers share the connection, so none waits for
-    /// room; each group has a bound of its own for them.
+    /// memory; each group has a bound of its own for them.
     var isRouting = false
     /// The operation being answered now.
     var current: Operation?
@@ -52,32 +54,29 @@ final class ClientConnection {
     var isReceiving = false
     /// Whether the loop is going through the messages that wait.
     var isProceeding = false
-    /// Whether those have a place in the loop's backlog.
-    var isPutOff = false
+    /// Whether the messages that wait have a place in the loop's backlog.
+    var isDeferred = false
     /// Whether the client is gone. Writes that it has sent are carried out all the same.
     var isClosed = false
     /// Whether it is closed and still counts against the node's limit.
     var isDraining = false
     /// Whether the connection ends with the last answer that it owes.
-    var isEnding = false
+    private(set) var isEnding = false
     /// Whether somebody wants the operation stopped.
     var isKilled = false
-    /// What the answer waits for, when it is time or news.
-    var wait: ConnectionWait?
-    /// Answers of this turn of the loop that have not left yet.
-    var outgoing = ByteBuffer()
+    private var sleeper: (isForTopology: Bool, timer: Scheduled<Void>, continuation: CheckedContinuation<Void, Never>)?
+    /// Answers of this loop iteration that have not left yet.
+    private(set) var outgoing = ByteBuffer()
     /// What the channel is still to be given of long answers, and of short ones behind them.
     var longAnswers: LongAnswers? { lastLongAnswers?.isEmpty == false ? lastLongAnswers : nil }
     private var lastLongAnswers: LongAnswers?
-    /// Bytes of answers that the client has not taken, as far as they are too many for the socket.
-    var unsent = UnsentAnswers()
-    /// Whether the channel has room for answers, as it was last said: to ask it costs more, and that is done for each
-    /// message.
+    var replyUsage = ReplyMemory.Usage()
+    /// A copy of the channel's writability, which is read for each message and costs more to ask for.
     private(set) var isWritable = true
-    /// Whether the socket is left unread until there is room for more.
+    /// Whether the socket is left unread, as backpressure on the client.
     private var isThrottled = false
-    /// The request for all batches of a cursor that was answered for the last time because the client had no room for
-    /// more. It asks again when it has come there, or leaves without a word.
+    /// The exhaust `getMore` whose stream was ended because the client did not read. The cursor is closed if the client
+    /// leaves before it asks again.
     var pausedStream: ClientRequest?
     /// What the driver says of itself in its first `hello`.
     var clientMetadata: Document?
@@ -98,9 +97,9 @@ final class ClientConnection {
         self.channel = channel
     }
 
-    /// Whether the next message may be begun: one at a time, and none while it waits for room or the client does not
-    /// take its answers.
-    var isReady: Bool { !isAnswering && (isClosed || isWritable) && claim != .waiting }
+    /// Whether the next message may be begun: one at a time, and none while it waits for memory or the client does
+    /// not read its replies.
+    var isReady: Bool { !isAnswering && (isClosed || isWritable) && !reservation.isWaiting }
 
     func writabilityChanged() { isWritable = longAnswers == nil && channel.isWritable }
 
@@ -115,12 +114,12 @@ final class ClientConnection {
         return message
     }
 
-    /// Has the socket read while there is room for what comes and the client takes its answers.
+    /// Has the socket read while what comes can be held and the client reads its replies.
     func adjustReading() {
         let isFull = waiting.count >= Self.waitingCountMax || waitingBytes >= Self.waitingBytesMax
-        let hasRoom = waiting.count < Self.waitingCountMax / 2 && waitingBytes < Self.waitingBytesMax / 2
-        let mayComplete = incoming == nil || isRouting || waiting.isEmpty && claim?.isGranted == true
-        let isHeld = !isWritable || isEnding || !mayComplete || (isThrottled ? !hasRoom : isFull)
+        let isHalfEmpty = waiting.count < Self.waitingCountMax / 2 && waitingBytes < Self.waitingBytesMax / 2
+        let mayComplete = partialMessage == nil || isRouting || waiting.isEmpty && reservation.isGranted
+        let isHeld = !isWritable || isEnding || !mayComplete || (isThrottled ? !isHalfEmpty : isFull)
         guard isHeld != isThrottled, !isClosed else { return }
         isThrottled = isHeld
         // It fails when the channel has just been closed.
@@ -142,12 +141,32 @@ final class ClientConnection {
         longAnswers.append(bytes, promise: promise)
     }
 
+    /// Takes no more messages, and closes the connection after the replies to those that have come.
+    func end() {
+        isEnding = true
+        adjustReading()
+        if !isAnswering, waiting.isEmpty { finish() }
+    }
+
+    /// Ends the connection without answering the messages that wait: after a missing reply, the client could not tell
+    /// to what the next one belongs.
+    func abandon() {
+        (waiting, waitingBytes, partialMessage, isEnding) = ([], 0, nil, true)
+        finish()
+    }
+
     /// Lets the client go once it has taken its answers.
     func finish() {
         flush()
         let taken = channel.eventLoop.makePromise(of: Void.self)
         taken.futureResult.whenComplete { [channel] _ in channel.close(promise: nil) }
         send(ByteBuffer(), promise: taken)
+    }
+
+    /// All that could be read of the socket has been taken in: sends the replies that there are so far.
+    func readComplete() {
+        isReceiving = false
+        flush()
     }
 
     /// Sends the answers that have gathered.
@@ -161,10 +180,32 @@ final class ClientConnection {
     /// What the application calls itself.
     var applicationName: String? { clientMetadata?["application"]?.asDocument?["name"]?.stringValue }
 
-    /// Has the answer wait no longer.
-    func endWait() {
-        wait?.end()
-        wait = nil
+    /// Suspends the current operation for that time, or until it is interrupted or the client leaves.
+    ///
+    /// - Parameter isForTopology: whether it is an awaitable `hello`, which a change of the topology wakes too.
+    func sleep(milliseconds: Int64, isForTopology: Bool = false, while isWanted: () -> Bool = { true }) async {
+        guard milliseconds > 0 else { return }
+        await withCheckedContinuation { continuation in
+            // Asked here and not earlier, because the way here may lead over an executor's queue.
+            guard isWanted(), !isClosed else { return continuation.resume() }
+            let timer = channel.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(milliseconds), wake)
+            sleeper = (isForTopology, timer, continuation)
+        }
+    }
+
+    var awaitsTopology: Bool { sleeper?.isForTopology == true }
+
+    func wake() {
+        guard let (_, timer, continuation) = sleeper.take() else { return }
+        timer.cancel()
+        continuation.resume()
+    }
+
+    /// Has the current operation end as soon as it can.
+    func interrupt() {
+        isKilled = true
+        task?.cancel()
+        wake()
     }
 
     /// `HOST:PORT` of the client.

@@ -1,5 +1,5 @@
 import CairnBSON
-import CairnQuery
+import CairnRouter
 import CairnWire
 
 /// A client's message, taken out of whichever envelope it came in. An object, because it goes through many hands and
@@ -72,6 +72,56 @@ final class ClientRequest: Sendable {
         unreadable = other.unreadable
         envelope = other.envelope
         self.body = body
+    }
+
+    /// Looks at the arguments that every command takes, and at the fields and types of those that this one takes.
+    func check(as command: Command) throws(QueryError) -> GenericArguments {
+        if body.byteCount > Namespace.handledBytesMax { try checkNames() }
+        try RepeatedFields.refuse(in: body, sequences, of: body.first?.name ?? "")
+        let generic = try GenericArguments(body)
+        try generic.checkStability(of: name, isStable: command.specification.traits.contains(.stable), body)
+        try command.fields.check(body, sequences, of: command.name, isStrict: generic.isStrict)
+        return generic
+    }
+
+    private func checkNames() throws(QueryError) {
+        let own = command?.isRouted == true ? body.first?.value : nil
+        for name in [own, body["$db"], body["collection"], body["viewOn"], body["to"]] {
+            try Namespace.checkLength(name?.asString?.utf8.count ?? 0)
+        }
+    }
+
+    /// What the application calls itself in the first `hello` of a connection.
+    var applicationName: String? {
+        body["client"]?.asDocument?["application"]?.asDocument?["name"]?.stringValue
+    }
+
+    /// `database.collection` when the command's own field names a collection.
+    var namespace: String? {
+        if case .string(let collection)? = body.first?.value { "\(database).\(collection)" } else { nil }
+    }
+
+    // MARK: - Exhaust
+
+    var isHello: Bool { ["hello", "isMaster", "ismaster"].contains(name) }
+
+    /// The cursor of which the client takes all batches without asking for each.
+    var exhaustCursor: Int64? { name == "getMore" && envelope.allowsExhaust ? body["getMore"]?.int64Exactly : nil }
+
+    /// The request that the node puts to itself after `reply`: the same `getMore`, or a `hello` with the topology that
+    /// the client knows by then.
+    ///
+    /// - Returns: nil when the client did not ask for a stream, or `reply` ends it.
+    func following(_ reply: Document) -> ClientRequest? {
+        guard envelope.allowsExhaust, reply["ok"]?.isTruthy == true else { return nil }
+        if exhaustCursor != nil {
+            guard let open = reply["cursor"]?.asDocument?["id"]?.int64Exactly, open != 0 else { return nil }
+            return self
+        }
+        guard isHello, body["topologyVersion"] != nil, let version = reply["topologyVersion"] else { return nil }
+        var next = body
+        next.set("topologyVersion", version)
+        return ClientRequest(self, body: next)
     }
 }
 

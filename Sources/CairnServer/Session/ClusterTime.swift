@@ -49,10 +49,3 @@ struct ClusterTime {
         }
     }
 }
-
-extension NodeLoop {
-    /// The times that a reply lacks.
-    func times(for reply: Document) -> Document {
-        sessions.clusterTime.fields(atLeast: router?.time ?? .zero, withOperationTime: !reply.contains("operationTime"))
-    }
-}

@@ -2,10 +2,10 @@ import CairnScheduling
 import DequeModule
 import NIOCore
 
-/// Hands the long answers of one client to its channel a piece at a time, in turn with the loop's other work.
+/// Hands the long answers of one client to its channel a piece at a time, between the loop's other work.
 ///
 /// Given a whole answer, TLS encrypts it in one go, and the socket of a quick client takes megabytes in one call. With
-/// many such clients, everybody else would wait for all of that in each turn.
+/// many such clients, everybody else would wait for all of that in each loop iteration.
 final class LongAnswers {
     static let pieceBytes = 256 << 10
 
@@ -16,16 +16,16 @@ final class LongAnswers {
     /// Of the pieces that the channel does not have yet.
     private(set) var byteCount = 0
     /// Whether it is the loop, and not the client, for which the next piece waits.
-    private(set) var waitsForTurn = false
+    private(set) var waitsForLoop = false
 
     var isEmpty: Bool { pieces.isEmpty }
 
-    /// Begins in the next turn, and serves until it ``isEmpty``.
+    /// Begins in the next iteration, and serves until it ``isEmpty``.
     ///
     /// - Parameter onProgress: called whenever the channel has been given more.
     init(for channel: any Channel, _ scheduler: LoopScheduler, onProgress: @escaping () -> Void) {
         (self.channel, self.scheduler, self.onProgress) = (channel, scheduler, onProgress)
-        waitForTurn()
+        waitForLoop()
     }
 
     /// Copies an answer. Each piece's memory is free as soon as it is sent.
@@ -42,23 +42,23 @@ final class LongAnswers {
         byteCount += bytes.readableBytes
     }
 
-    private func waitForTurn() {
-        waitsForTurn = true
+    private func waitForLoop() {
+        waitsForLoop = true
         scheduler.yield(handOver)
     }
 
     private func handOver() {
-        waitsForTurn = false
+        waitsForLoop = false
         // A closed channel refuses all the rest at no cost.
-        var room = channel.isActive ? Self.pieceBytes : .max
+        var budget = channel.isActive ? Self.pieceBytes : .max
         var written: EventLoopFuture<Void>?
-        while room > 0, let (bytes, promise) = pieces.popFirst() {
-            room -= bytes.readableBytes
+        while budget > 0, let (bytes, promise) = pieces.popFirst() {
+            budget -= bytes.readableBytes
             byteCount -= bytes.readableBytes
             written = channel.write(bytes)
             written?.cascade(to: promise)
         }
-        if !isEmpty { written?.assumeIsolated().whenComplete { [self] _ in waitForTurn() } }
+        if !isEmpty { written?.assumeIsolated().whenComplete { [self] _ in waitForLoop() } }
         channel.flush()
         onProgress()
     }

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 import CairnSecurity
 
 /// Reads the patterns of `killAllSessionsByPattern`. Each has `lsid`, `uid`, `users` or `roles`, and all that it has

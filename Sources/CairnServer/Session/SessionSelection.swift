@@ -13,8 +13,8 @@ struct SessionSelection: Sendable {
 
     func includes(_ user: Name?) -> Bool { users?.contains(user) ?? true }
 
-    /// In parts that one turn of a loop sees to.
-    var shares: [SessionSelection] {
+    /// In parts that each fit into a time slice.
+    var batches: [SessionSelection] {
         guard let ids else { return [self] }
         return stride(from: 0, to: ids.count, by: 1_000).map { Self(ids: Array(ids[$0...].prefix(1_000)), of: users) }
     }

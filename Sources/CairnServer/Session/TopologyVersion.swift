@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 import Synchronization
 
 /// Which of a server's states a `hello` has described: a client that sends it back hears of the next one as soon as there is one.

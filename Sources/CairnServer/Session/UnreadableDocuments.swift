@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 import CairnWire
 
 /// Text that is not UTF-8 is the fault of its document alone: the others of an `insert` are stored.

@@ -1,6 +1,6 @@
 import CairnBSON
 import CairnCertificates
-import CairnClient
+import CairnNetwork
 import CairnScheduling
 import Foundation
 import Logging

@@ -1,5 +1,5 @@
 import CairnCertificates
-import CairnClient
+import CairnNetwork
 import CairnScheduling
 import CairnSecurity
 import Logging

@@ -1,6 +1,6 @@
 import CairnCertificates
-import CairnClient
-import Crypto
+import CairnNetwork
+import CairnProtocol
 import Foundation
 import NIOCore
 import NIOSSL
@@ -129,7 +129,7 @@ struct TLSMaterial: Sendable {
             throw sources.refusal(
                 "security.key-file", "it has fewer than 32 characters", "fill it with 'cairn key generate'")
         }
-        let key = NIOSSLSecureBytes(SHA256.hash(data: secret))
+        let key = NIOSSLSecureBytes(Digest.of(secret[...]))
         var common = TLSConfiguration.makePreSharedKeyConfiguration().restricted
         (common.maximumTLSVersion, common.cipherSuites) = (.tlsv12, "ECDHE-PSK-CHACHA20-POLY1305")
         var (accepting, calling) = (common, common)

@@ -60,10 +60,8 @@ struct ClientListener: Sendable {
 /// More clients than the configuration or the limit of open files allows; the connection is closed at once.
 struct TooManyConnections: Error {}
 
-/// How many clients are connected now, and were in all, and what waits for them.
+/// How many clients are connected now, and were in all.
 final class ConnectionCount: Sendable {
-    /// Answers that clients have not taken.
-    let unsent = UnsentBytes()
     private let current = Atomic(0)
     private let total = Atomic(0)
     private let unfinished = Atomic(0)
@@ -126,7 +124,7 @@ final class ClientChannelHandler: ChannelInboundHandler {
 
     func channelActive(context: ChannelHandlerContext) {
         let channel = context.channel
-        connection = loop.assumeIsolated { $0.open(channel) }
+        connection = loop.assumeIsolated { $0.connections.open(channel) }
         if loop.shared.users.mode == .require { decoder.messageBytesMax = Login.strangerBytesMax }
         context.fireChannelActive()
     }
@@ -134,7 +132,7 @@ final class ClientChannelHandler: ChannelInboundHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         guard let connection, !isOver else { return }
         if decoder.messageBytesMax == Login.strangerBytesMax,
-            loop.assumeIsolated({ $0.sessions.connections[connection]?.login.account != nil })
+            loop.assumeIsolated({ $0.connections[connection]?.login.account != nil })
         {
             decoder.messageBytesMax = WireLimits.messageBytesMax
         }
@@ -150,14 +148,18 @@ final class ClientChannelHandler: ChannelInboundHandler {
                 }
                 loop.assumeIsolated { $0.receive(message, on: connection) }
             }
-            if decoder.pendingByteCount >= IncomingMessage.shownBytes {
+            if decoder.pendingByteCount >= RequestMemory.PartialMessage.bytesMin {
                 let pending = decoder.pending
-                loop.assumeIsolated { $0.noteIncoming(pending, on: connection) }
+                loop.assumeIsolated { loop in
+                    if let open = loop.connections[connection] {
+                        loop.requestMemory.notePartialMessage(pending, on: open)
+                    }
+                }
             }
         } catch {
             isOver = true
             refuse(because: error, context: context)
-            loop.assumeIsolated { $0.end(connection) }
+            loop.assumeIsolated { $0.connections[connection]?.end() }
         }
     }
 
@@ -174,7 +176,7 @@ final class ClientChannelHandler: ChannelInboundHandler {
         metadata["reason"] = nil
         logger.warning("client speaks another protocol than this port", metadata: metadata)
         guard spoken == .http else { return }
-        let page = loop.assumeIsolated { $0.storage == nil ? nil : $0.shared.configuration.address.http }
+        let page = loop.assumeIsolated { $0.member == nil ? nil : $0.shared.configuration.address.http }
         let text =
             "This port is for MongoDB's drivers."
             + (page.map { " The pages of this node are at http://\($0)/" } ?? "") + "\r\n"
@@ -185,8 +187,8 @@ final class ClientChannelHandler: ChannelInboundHandler {
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
-        // What could be answered at once leaves at once: the client goes on with it while the loop sees to its other connections.
-        if let connection { loop.assumeIsolated { $0.endTurn(of: connection) } }
+        // Replies that are ready leave at once: the client goes on while the loop serves its other connections.
+        if let connection { loop.assumeIsolated { $0.connections[connection]?.readComplete() } }
         context.fireChannelReadComplete()
     }
 

@@ -32,7 +32,7 @@ final class NodeGateway: GroupGateway {
         if target == node {
             let bound = NIOLoopBound(completion, eventLoop: loop.eventLoop)
             loop.assumeIsolated { loop in
-                let owner = loop.loop(of: group)
+                let owner = loop.siblings.home(of: group)
                 if owner === loop {
                     loop.replicas.execute(request, in: group) { bound.value($0) }
                 } else {
@@ -76,22 +76,6 @@ struct PeerRequest: Sendable {
         unsafe withUnsafeBytes(of: group.rawValue.littleEndian) { unsafe bytes.append(contentsOf: $0) }
         request.append(to: &bytes)
         return bytes
-    }
-
-    init(group: GroupID, request: GroupRequest) {
-        self.group = group
-        self.request = request
-    }
-
-    /// - Throws: ``ProtocolError``.
-    init(decoding bytes: ArraySlice<UInt8>) throws(ProtocolError) {
-        guard bytes.count > 4 else { throw ProtocolError("a request of \(bytes.count) bytes") }
-        let start = bytes.startIndex
-        let number =
-            UInt32(bytes[start]) | UInt32(bytes[start + 1]) << 8 | UInt32(bytes[start + 2]) << 16
-            | UInt32(bytes[start + 3]) << 24
-        group = GroupID(rawValue: number)
-        request = try GroupRequest(decoding: bytes.dropFirst(4))
     }
 
     /// What a peer's answer means to the router.

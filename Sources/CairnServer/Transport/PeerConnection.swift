@@ -1,5 +1,5 @@
 import CairnBase
-import CairnClient
+import CairnNetwork
 import CairnRaft
 import CairnScheduling
 import DequeModule
@@ -90,9 +90,6 @@ actor PeerConnection: LoopActor {
         self.introduction = introduction
         self.onDisconnect = onDisconnect
     }
-
-    /// Whether frames can leave now.
-    var isConnected: Bool { channel != nil }
 
     func start() { dial() }
 

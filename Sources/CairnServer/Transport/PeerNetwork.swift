@@ -2,7 +2,6 @@ import CairnBSON
 import CairnBase
 import CairnDatabase
 import CairnProtocol
-import CairnQuery
 import CairnRaft
 import CairnReplication
 import CairnRouter
@@ -173,7 +172,7 @@ struct NodeInbox: PeerInbox {
 
     func learn(_ layout: ClusterLayout) throws(LinkRefusal) {
         guard layout.version > shared.layout.version else { return }
-        loops[0].onLoop { $0.platform?.publish(layout) }
+        loops[0].onLoop { $0.member?.platform.publish(layout) }
         // The first loop ends such a node. Until then no other one may store what follows on this connection.
         guard layout.requirements.unmet(by: shared.configuration.protections).isEmpty else {
             throw LinkRefusal(reason: "its layout requires more than this node has")
@@ -210,6 +209,6 @@ struct NodeInbox: PeerInbox {
         }
         let start = request.startIndex
         let group = (0..<4).reduce(UInt32(0)) { $0 | UInt32(request[start + $1]) << (8 * UInt32($1)) }
-        loops[0].call(request.dropFirst(4), group: GroupID(rawValue: group), by: .node, among: loops, answer: answer)
+        loops.call(request.dropFirst(4), group: GroupID(rawValue: group), by: .node, answer: answer)
     }
 }

@@ -1,3 +1,4 @@
+import Algorithms
 import Synchronization
 
 /// Ranges of keys in which walks have found nothing but deletions, so that later walks can leap over them.
@@ -144,16 +145,7 @@ extension [KnownGaps.Gap] {
     fileprivate var seams: [Int] { indices.filter(hasSeam(at:)) }
 
     fileprivate func place(endingAfter key: BorrowedBytes) -> Int {
-        var (low, high) = (0, count)
-        while low < high {
-            let middle = (low + high) / 2
-            if self[middle].upper.withBorrowedBytes({ $0.compare(key) <= 0 }) {
-                low = middle + 1
-            } else {
-                high = middle
-            }
-        }
-        return low
+        partitioningIndex { $0.upper.withBorrowedBytes { $0.compare(key) > 0 } }
     }
 
     fileprivate mutating func join(at seam: Int) {

@@ -1,3 +1,5 @@
+import Algorithms
+
 /// The tables of the tree at one moment; never changed, only replaced.
 ///
 /// - Invariant: level 0 stands newest first and may overlap; every other level is sorted by key and disjoint.
@@ -56,13 +58,7 @@ final class TableSet: Sendable {
 
     /// The first table of a sorted level that does not lie before `key` as a whole.
     static func firstTable(notBefore key: BorrowedBytes, in level: [Table]) -> Int {
-        var low = 0
-        var high = level.count
-        while low < high {
-            let middle = (low &+ high) >> 1
-            if level[middle].range.isBefore(key) { low = middle &+ 1 } else { high = middle }
-        }
-        return low
+        level.partitioningIndex { !$0.range.isBefore(key) }
     }
 
     /// The tables of `level` that have anything of `range`.

@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnBase
 import CairnDatabase
-import CairnQuery
 import CairnRouter
 import Testing
 
@@ -35,7 +34,7 @@ extension TestCluster {
         _ count: Int32, for cause: CopyCause = .uniqueIndex, seed: UInt64 = 1, options: RouterOptions = RouterOptions()
     ) async throws -> TestCluster {
         var options = options
-        if cause.isSpread { options.spreadAtBytes = .max }
+        if cause.isSpread { options.shardAtBytes = .max }
         let cluster = try TestCluster(groups: 6, routers: 2, seed: seed, options: options)
         for start in stride(from: 0, to: count, by: 1_000) {
             let ids = start..<min(start + 1_000, count)
@@ -64,7 +63,7 @@ extension TestCluster {
         if let command = cause.command { return await routers[0].run(command) }
         let descriptors = (1...6).flatMap { group($0).replica.database.descriptors }
         do throws(QueryError) {
-            return ["ok": .double(try await routers[0].spread(descriptors.first { $0.name == "users" }!) ? 1 : 0)]
+            return ["ok": .double(try await routers[0].copier.shard(descriptors.first { $0.name == "users" }!) ? 1 : 0)]
         } catch {
             return Router.errorReply(error)
         }

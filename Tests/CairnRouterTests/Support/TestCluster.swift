@@ -3,7 +3,6 @@ import CairnBase
 import CairnDatabase
 import CairnFiles
 import CairnProtocol
-import CairnQuery
 import CairnRaft
 import CairnReplica
 import CairnReplication
@@ -181,7 +180,7 @@ final class TestCluster: GroupGateway {
         let (router, deadline) = (routers[router], clock.nanoseconds + 10_000_000_000)
         routerTask {
             do throws(QueryError) {
-                changed = .success(try await router.changeLayout(change, deadline: deadline))
+                changed = .success(try await router.layouts.change(change, deadline: deadline))
             } catch {
                 changed = .failure(error)
             }

@@ -4,6 +4,7 @@ import CairnRaft
 import CairnReplica
 import CairnReplication
 import CairnRouter
+import CairnScheduling
 import CairnSimulator
 import CairnStorage
 
@@ -19,6 +20,7 @@ final class TestGroup: GroupConsensus {
     private var last = LogIndex(rawValue: 0)
     private(set) var uncommitted: [Entry] = []
     let readers = TestReaders()
+    let backgroundThrottle = BackgroundThrottle()
     private let background = ManualBackgroundExecutor()
     private let openEngine: (String) throws -> Engine
     private var waitingReads: [(Result<LogIndex, GroupReadError>) -> Void] = []
@@ -58,8 +60,7 @@ final class TestGroup: GroupConsensus {
         }
         replica = try DataGroup(
             group: id, node: node, directory: "/groups/\(id.rawValue)", fileSystem: disk, clock: clock,
-            readers: readers,
-            databaseOptions: databaseOptions,
+            readers: readers, databaseOptions: databaseOptions, backgroundThrottle: backgroundThrottle,
             openEngine: openEngine)
         last = replica.appliedIndex
         replica.attach(self)
@@ -120,6 +121,12 @@ final class TestGroup: GroupConsensus {
     func leader(of group: GroupID) -> NodeID? {
         replica.role.isLeader ? node : nil
     }
+
+    func seekLeader(of group: GroupID) {}
+
+    func announceCommits(of group: GroupID) {}
+
+    func resumeApplying(in group: GroupID) {}
 
     /// One turn of the loop. Returns whether anything happened.
     @discardableResult

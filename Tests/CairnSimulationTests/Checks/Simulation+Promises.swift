@@ -27,7 +27,7 @@ extension Simulation {
     private func checkTransactions() {
         let areGone = pump(limit: Self.answerLimit) {
             machines.compactMap(\.process).flatMap(\.groups.values).allSatisfy {
-                $0.transactions.isEmpty && $0.errands.isEmpty
+                $0.transactions.isEmpty && $0.recovery.isEmpty
             }
         }
         guard areGone else { return fail("liveness: transactions are left\n\(description)") }

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnBase
-import CairnQuery
 import CairnRaft
 import CairnRouter
 import CairnTestSupport
@@ -122,7 +121,7 @@ final class Workload {
         }
         run(on: node, completion: goOn) { router in
             do throws(QueryError) {
-                return ["ok": .double(try await router.spread(outgrown) ? 1 : 0)]
+                return ["ok": .double(try await router.copier.shard(outgrown) ? 1 : 0)]
             } catch {
                 return Router.errorReply(error)
             }

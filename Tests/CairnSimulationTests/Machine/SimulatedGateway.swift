@@ -1,7 +1,7 @@
+import CairnBSON
 import CairnBase
 import CairnDatabase
 import CairnProtocol
-import CairnQuery
 import CairnRaft
 import CairnReplication
 import CairnRouter

@@ -150,7 +150,7 @@ extension Simulation {
         let router = process.router!
         executor.start { [weak process] in
             guard let deadline = process.map({ $0.clock.nanoseconds + 2_000_000_000 }) else { return }
-            guard let layout = try? await router.changeLayout(change, deadline: deadline) else { return }
+            guard let layout = try? await router.layouts.change(change, deadline: deadline) else { return }
             process?.publish(layout)
         }
     }

@@ -95,7 +95,7 @@ final class Simulation {
         logOptions.segmentsBeforeCopying = 2
         logOptions.cacheBytesPerGroup = 16 << 10
         routerOptions.commandNanoseconds = 1_500_000_000
-        if plan.spreads || plan.shardsBySize { routerOptions.spreadAtBytes = .max }
+        if plan.spreads || plan.shardsBySize { routerOptions.shardAtBytes = .max }
         databaseOptions.documentsReadAtOnce = 8
         databaseOptions.entriesOfCrowdedValue = 2
         if sendsLargeRequests { databaseOptions.changeCostAtOnce = 60 }

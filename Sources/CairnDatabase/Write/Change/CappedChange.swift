@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 import CairnStorage
 
 /// What the change of one document does to the order of a capped collection, read before anything is written.

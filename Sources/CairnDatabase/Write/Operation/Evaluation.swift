@@ -33,7 +33,7 @@ public struct Evaluation: Sendable {
         /// Run this where waiting holds nobody up, and give what comes of it to ``GroupDatabase/conclude(_:_:)``; or else
         /// ``GroupDatabase/abandon(_:)`` it. Nothing was written. Only in mode `cacheOnly`.
         indirect case deferred(DeferredRead)
-        /// Evaluate the same request again when ``GroupDatabase/takeEndedTransactions()`` names that transaction.
+        /// Evaluate the same request again when `TransactionTable.takeEnded()` names that transaction.
         case blocked(by: SessionStamp)
     }
 

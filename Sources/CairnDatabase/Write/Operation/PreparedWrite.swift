@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 
 /// What was found out about a write where nobody waits for it, and what it has come to, for its next evaluation to go
 /// by.

@@ -1,3 +1,4 @@
+import Algorithms
 import CairnBSON
 
 /// The records of a collection that were written since a search, for all statements of one evaluation.
@@ -32,7 +33,7 @@ final class ChangedRecords {
         for key in written where key.starts(with: prefix) {
             let isNew = keys.insert(key).inserted
             guard !sorted.isEmpty else { continue }
-            let place = sorted.partitionPoint { ByteOrder.compare($0.key, key[...]) >= 0 }
+            let place = sorted.partitioningIndex { ByteOrder.compare($0.key, key[...]) >= 0 }
             if isNew { sorted.insert((key, nil), at: place) } else { sorted[place].document = nil }
         }
         return keys.count <= RecentRecords.changedMax

@@ -1,3 +1,4 @@
+import Algorithms
 import CairnBSON
 import CairnQuery
 
@@ -31,7 +32,7 @@ struct FoundRecords: Sendable {
     /// - Returns: false when there was no room for the last of them.
     @discardableResult
     mutating func add(_ record: @autoclosure () -> [UInt8], sortKey: [UInt8] = [], countMax: Int = usualCount) -> Bool {
-        let place = sortKeys.partitionPoint { ByteOrder.compare(sortKey, $0[...]) < 0 }
+        let place = sortKeys.partitioningIndex { ByteOrder.compare(sortKey, $0[...]) < 0 }
         let countMax = sortKey.count > Self.longSortKeyBytes ? Self.usualCount : countMax
         if place < countMax {
             records.insert(record(), at: place)

@@ -1,6 +1,6 @@
+import Algorithms
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// The documents that a statement is about, or the next of them: the keys of their records, in order.
 struct Matches: Sendable {
@@ -32,7 +32,7 @@ struct Matches: Sendable {
     /// Those that lie behind a record; all for nil.
     func records(behind after: [UInt8]?) -> ArraySlice<[UInt8]> {
         guard let after else { return records[...] }
-        return records[records.partitionPoint { ByteOrder.compare($0, after[...]) > 0 }...]
+        return records[records.partitioningIndex { ByteOrder.compare($0, after[...]) > 0 }...]
     }
 
     /// What a key takes besides its bytes.

@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnDefects
 import CairnProtocol
-import CairnQuery
 import CairnStorage
 
 /// One part of a numbered write, and what its session remembers of it.

@@ -1,7 +1,7 @@
+import Algorithms
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 
 /// A logical session's UUID.
 struct SessionID: Hashable {
@@ -162,7 +162,7 @@ struct SessionRecord: Hashable {
     var statements: [Int32] { executed.flatMap { Array($0) } }
 
     /// The first range that ends at or after `statement`.
-    private func rangeIndex(_ statement: Int32) -> Int { executed.partitionPoint { $0.upperBound >= statement } }
+    private func rangeIndex(_ statement: Int32) -> Int { executed.partitioningIndex { $0.upperBound >= statement } }
 
     func encoded() -> [UInt8] {
         var writer = ByteWriter(reserving: byteCount)

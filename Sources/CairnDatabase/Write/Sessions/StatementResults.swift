@@ -1,3 +1,4 @@
+import Algorithms
 import CairnBSON
 import CairnBase
 import CairnProtocol
@@ -91,7 +92,7 @@ struct StatementResults: Hashable {
 
     /// The first place at or behind that of `statement`.
     private func search(_ statement: Int32) -> (index: Int, isThere: Bool) {
-        let index = places.partitionPoint { $0.statement >= statement }
+        let index = places.partitioningIndex { $0.statement >= statement }
         return (index, index < places.count && places[index].statement == statement)
     }
 

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 import CairnStorage
 
 /// The statements of an insert command, and the insertion of an upsert.

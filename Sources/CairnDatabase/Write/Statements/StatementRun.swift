@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// The statements of one write command: which of them a retry finds executed, what went wrong with which, and what the
 /// session has to remember.

@@ -86,19 +86,3 @@ extension Evaluator {
         try putSystem(.hasPieces, nil)
     }
 }
-
-extension GroupDatabase {
-    /// To be called for a write that is evaluated no more.
-    package func endShipment(of write: PreparedWrite?) {
-        if let shipment = write?.shipment, evaluator?.shipping?.shipment === shipment { evaluator?.shipping = nil }
-    }
-
-    /// Whether this replica leads, and has pieces of a write that failed, or of a former leader's.
-    package var hasOrphanedPieces: Bool { evaluator.map { $0.catalog.hasPieces && $0.shipping == nil } ?? false }
-
-    /// Puts the deletion of those into the open proposal.
-    package func discardOrphanedPieces() {
-        // Only a value that does not decode could fail.
-        if hasOrphanedPieces { try? evaluator?.discardPieces() }
-    }
-}

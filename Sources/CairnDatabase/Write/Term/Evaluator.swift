@@ -2,7 +2,6 @@ import CairnBSON
 import CairnBase
 import CairnDefects
 import CairnProtocol
-import CairnQuery
 import CairnStorage
 
 /// What a leader has beyond the applied state, for one term: the tip, the clock, and the batch that is open.
@@ -184,8 +183,10 @@ final class Evaluator {
         proposals.close(at: version, ceiling: proposedCeiling)
     }
 
-    /// A proposal that is not applied yet, as it was before it was packed.
-    func written(at version: Version) -> ProposalPayload? { proposals.written(at: version) }
+    /// The proposal that a log entry was packed from, if this leader wrote it, so that it need not be decoded.
+    func ownProposal(_ payload: ArraySlice<UInt8>, term: UInt64) -> ProposalPayload? {
+        tip.term == term ? ProposalPayload.version(of: payload).flatMap { proposals.written(at: $0) } : nil
+    }
 
     func nextPacking(nowMilliseconds: UInt64) -> ProposalQueue.Packing? {
         if !proposals.hasClosed { closeBatch(nowMilliseconds: nowMilliseconds) }
@@ -226,14 +227,16 @@ final class Evaluator {
         guard !state.owned.isEmpty, !state.descriptor.isSealed else {
             throw GroupFailure.staleEpoch(current: state.epoch)
         }
+        // Before anything is written, so that the router can try again.
+        if state.awaitsRebuild, request.operation.isStatement {
+            throw GroupFailure.unavailable("the unique indexes of \(state.descriptor.namespace) are being rebuilt")
+        }
         if !totals.has(state.id) { totals.begin(state.id, try storedTotals(of: state.id, in: view())) }
         return state
     }
 
     private func storedTotals(of collection: CollectionID, in view: ReadView) throws -> CollectionTotals? {
-        try view.get(CollectionTotals.key(collection)[...]).flatMap { value throws in
-            try CollectionTotals(decoding: value, era: totals.era)
-        }
+        try CollectionTotals.of(collection, in: view, era: totals.era)
     }
 
     /// Notes what a change does to the totals of a collection.

@@ -1,3 +1,5 @@
+import Algorithms
+
 /// One generation of a tip: what proposals wrote, in key order, newest value a key.
 ///
 /// Entries lie in leaves of at most ``leafEntriesMax``, and the leaves in one array: a search is two binary searches, an
@@ -97,16 +99,9 @@ final class TipTable {
 
     /// The first entry at or after `key`, and whether it has that key.
     private static func position(of key: ArraySlice<UInt8>, in entries: [Entry]) -> (index: Int, found: Bool) {
-        var low = 0
-        var high = entries.count
-        if high > 0, ByteOrder.compare(entries[high - 1].key, key) < 0 { return (high, false) }
-        while low < high {
-            let middle = (low &+ high) >> 1
-            let order = ByteOrder.compare(entries[middle].key, key)
-            if order == 0 { return (middle, true) }
-            if order < 0 { low = middle &+ 1 } else { high = middle }
-        }
-        return (low, false)
+        guard let last = entries.last, ByteOrder.compare(last.key, key) >= 0 else { return (entries.count, false) }
+        let index = entries.partitioningIndex { ByteOrder.compare($0.key, key) >= 0 }
+        return (index, ByteOrder.compare(entries[index].key, key) == 0)
     }
 
     /// A place in a table that moves both ways. The table must not change while one is used.

@@ -31,8 +31,8 @@ struct TotalsLedger {
     private var changed: Set<CollectionID> = []
     /// What has gathered for one collection and is in no entry yet: most batches are about one.
     private var gathered: (collection: CollectionID, totals: CollectionTotals)?
-    /// Whether a batch of this term says that totals are kept.
-    private(set) var isMarked = false
+    /// True once a batch of this term has named the era.
+    private var isMarked = false
 
     /// Whose documents the open batch changes, and at which version that was last so of the others.
     private var written: [CollectionID] = []

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// Takes over into a copy what ``GroupOperation/changes`` gave of the original: deletes what has changed there, so that
 /// it can be inserted anew, or files the sessions' records (``AdoptedSessions``).

@@ -1,7 +1,6 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
-import CairnQuery
 import CairnStorage
 
 /// Changes of the group's copies of descriptors, which are log entries like everything else.

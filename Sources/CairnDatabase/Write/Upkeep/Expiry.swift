@@ -89,19 +89,3 @@ struct Expiry {
         return .ready(GroupReply(ExpireDocumentsReply(deleted: removed, next: next)))
     }
 }
-
-extension GroupDatabase {
-    /// The indexes of the applied state that delete documents, with the collection's epoch.
-    public var expiringIndexes: [(collection: CollectionID, epoch: UInt64, index: IndexID, afterSeconds: Int64)] {
-        catalog.collections.values.flatMap { collection in
-            (collection.indexes + [collection.clusteredIndex].compactMap(\.self)).compactMap { index in
-                guard let seconds = index.descriptor.expireAfterSeconds, index.isReady, index.isMaintained,
-                    !collection.owned.isEmpty
-                else {
-                    return nil
-                }
-                return (collection.id, collection.epoch, index.id, seconds)
-            }
-        }.sorted { ($0.0, $0.2) < ($1.0, $1.2) }
-    }
-}

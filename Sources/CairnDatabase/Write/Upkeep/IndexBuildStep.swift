@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 import CairnStorage
 
 /// The documents whose entries one request puts into an index that is being filled.
@@ -87,8 +86,11 @@ struct IndexBuildStep {
         _ index: IndexState, of collection: CollectionState, into added: inout IndexChanges, _ flags: inout IndexFlags,
         _ write: inout WriteOperation
     ) throws -> WriteNeed? {
-        // Documents that earlier rules told apart stay; only new ones are refused.
-        let isChecked = index.descriptor.isUnique && !index.descriptor.isInternal
+        // Documents that earlier rules told apart stay; only new ones are refused. A predecessor that was never
+        // filled has not shown its values to differ under any rules.
+        let isUnproven = index.descriptor.predecessor.flatMap(collection.index)
+            .map { !$0.isReady && !$0.descriptor.isInternal }
+        let isChecked = index.descriptor.isUnique && (isUnproven ?? !index.descriptor.isInternal)
         // Documents of the step itself may collide too, so the fields that it adds are remembered.
         var fields: [ArraySlice<UInt8>: Int] = [:]
         let few = write.term.options.entriesOfDocumentAtOnce
@@ -168,16 +170,5 @@ struct IndexBuildStep {
             if let need = try UniqueValues(of: change).claim(value, write) { return need }
         }
         return nil
-    }
-}
-
-extension GroupDatabase {
-    /// The indexes of the applied state that are not filled yet, with the collection's epoch.
-    public var unfinishedIndexes: [(collection: CollectionID, epoch: UInt64, index: IndexID)] {
-        catalog.collections.values.flatMap { collection in
-            collection.indexes.compactMap { index in
-                index.isReady || collection.owned.isEmpty ? nil : (collection.id, collection.epoch, index.id)
-            }
-        }.sorted { ($0.0, $0.2) < ($1.0, $1.2) }
     }
 }

@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnProtocol
-import CairnQuery
 
 /// The collections in which no statement about many documents may begin for a while.
 ///

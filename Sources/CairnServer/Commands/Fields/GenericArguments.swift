@@ -1,6 +1,5 @@
 import CairnBSON
 import CairnBase
-import CairnQuery
 import CairnRouter
 
 /// The arguments that every command takes, whatever it does: sessions, concerns, the Stable API.

@@ -1,5 +1,4 @@
 import CairnBSON
-import CairnQuery
 import CairnWire
 
 /// Refuses a command that has a field twice. BSON allows that, and one reader would take the first, another the last.
