@@ -119,10 +119,7 @@ public final class Node: Service {
                     "data": "\(configuration.dataDirectory)",
                 ])
         }
-        // The HTTP server is cancelled at a shutdown: by itself it would wait for a client that reads no responses.
-        try await configuration.address.http.listen(for: "HTTP") { _ in
-            do { try await cancelWhenGracefulShutdown { try await admin.run() } } catch is CancellationError {}
-        }
+        try await configuration.address.http.listen(for: "HTTP") { _ in try await Self.runUntilShutdown(admin) }
         shared.logger.info("shutting down", metadata: ["node": "\(configuration.node.rawValue)"])
         for listener in clientListeners { try? await listener.close() }
         for task in [generations, rescues] { task.cancel() }
@@ -167,5 +164,19 @@ public final class Node: Service {
         let layout = hasMoved ? stored.relocated(to: configuration.layout.nodes) : stored
         if hasMoved { try? storage.store(layout) }
         _ = shared.adopt(layout)
+    }
+
+    /// Runs the HTTP server, and cancels it a second after a graceful shutdown has begun. By itself it would wait for
+    /// ever for a client that reads no responses.
+    private static func runUntilShutdown(_ server: some Service) async throws {
+        try await withThrowingTaskGroup { group in
+            group.addTask { try await server.run() }
+            group.addTask {
+                try? await gracefulShutdown()
+                try? await Task.sleep(for: .seconds(1))
+            }
+            defer { group.cancelAll() }
+            do { try await group.next() } catch is CancellationError {}
+        }
     }
 }

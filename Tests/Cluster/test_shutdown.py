@@ -70,3 +70,11 @@ def test_a_node_ends_although_an_http_client_reads_no_responses(cluster):
         while " state=up " in cluster.run("status").splitlines()[1]:
             in_time(time.monotonic() < deadline, "the node is still up")
             time.sleep(0.2)
+
+
+def test_an_orderly_stop_logs_no_error(cluster):
+    log = pathlib.Path(cluster.directory, "node-2", "log")
+    before = log.stat().st_size
+    cluster.run("stop", 2)
+    lines = log.read_bytes()[before:].decode()
+    assert "shutting down" in lines and " error " not in lines
