@@ -132,6 +132,8 @@ import Testing
     }
 
     @Test func F10_oldVersionsOfOneDocumentDoNotMakeACollectionLarge() throws {
+        // Totals outlast a term only in a group that has recorded its level.
+        group.replica.database.record(Level.known.upperBound)
         var random = SeededGenerator(seed: 3)
         for _ in 0..<3 {
             write(.update, [["q": ["_id": 0], "u": ["v": .binary(Binary(random.bytes(1_000)))], "upsert": true]])
