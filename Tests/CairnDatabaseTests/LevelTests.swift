@@ -7,7 +7,7 @@ import Testing
 
 @Suite struct LevelTests {
     private let one = Level.first
-    private let two = Level.recorded
+    private let two = Level(rawValue: 2)
     private let three = Level(rawValue: 3)
     private let layout = ClusterLayout.spread(
         nodes: (1...3).map {

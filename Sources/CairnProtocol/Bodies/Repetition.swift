@@ -4,7 +4,7 @@ import CairnBSON
 ///
 /// A group does not remember statements that changed nothing. If it answers a repetition so, an earlier copy that
 /// comes late would be carried out after the client has its answer. So the group then stores this as a *fence*, and
-/// turns away the copies before it. Leaders of older releases pass over the mark.
+/// turns away the copies before it.
 package struct Repetition: Sendable {
     private static let field = "$repetition"
 

@@ -175,6 +175,6 @@ package struct MembersReply: OperationBody {
 
     /// The version of the collation rules that all nodes have; nil while they differ.
     package var sharedRules: String? { document["rules"]?.stringValue }
-    /// How far the leader has applied its log; 0 from nodes of the first release.
+    /// How far the leader has applied its log.
     package var appliedIndex: UInt64 { UInt64(clamping: number("applied")) }
 }

@@ -35,7 +35,7 @@ package struct WriteBody: OperationBody {
     /// Whether the reply is to say what came of each statement.
     package var wantsEach: Bool { document["each"]?.asBool == true }
     /// Of an update that goes into one log entry: whether nothing is to be done unless its last statement finds a
-    /// document. Leaders of older releases pass over it.
+    /// document.
     package var needsLast: Bool { document["needsLast"]?.asBool == true }
     /// Of a write that fills a collection's copy: whether clients go first. Nil for a client's write.
     package var makesWay: Bool? { document["background"]?.asBool }
@@ -202,6 +202,6 @@ package struct ExecutedReply: OperationBody {
     package var image: Document? { document["value"]?.asDocument }
     /// The number of another attempt, whose claim stands.
     package var higherClaim: UInt64? { unsigned("claimed") }
-    /// The leader's term. Nodes of the first release name none.
+    /// The leader's term.
     package var term: UInt64? { unsigned("term") }
 }

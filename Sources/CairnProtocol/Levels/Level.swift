@@ -11,21 +11,13 @@ public struct Level: RawRepresentable, Hashable, Comparable, Sendable, CustomStr
 
     /// That of all releases that name no level.
     public static let first = Level(rawValue: 1)
-    /// Nodes tell each other their levels, and each group's log records the cluster's.
-    public static let recorded = Level(rawValue: 2)
-    /// Requests and answers carry times and transactions, and groups store staged ones.
-    public static let transactions = Level(rawValue: 3)
-    /// Groups keep logs of changes for streams.
-    public static let changeStreams = Level(rawValue: 4)
-    /// Large documents go through the log in pieces, ahead of the entries that write them.
-    public static let shipments = Level(rawValue: 5)
-    /// Sessions remember long insertions in parts, where the routers of older releases would not look.
-    public static let insertionParts = Level(rawValue: 6)
+    /// That of the release at `aa41964d`.
+    public static let previous = Level(rawValue: 6)
     /// The layout holds what the cluster requires of its nodes, and nodes tell each other their clocks and leases.
     public static let safeguards = Level(rawValue: 7)
 
     /// The levels at which this build works beside other nodes. It opens the folders of older levels too.
-    public static let known = insertionParts...safeguards
+    public static let known = previous...safeguards
 
     public static func < (left: Level, right: Level) -> Bool { left.rawValue < right.rawValue }
 

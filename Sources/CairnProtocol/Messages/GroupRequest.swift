@@ -58,7 +58,7 @@ public struct GroupRequest: Sendable {
     /// (`JointRead`); empty for the one that is asked.
     public var groups: [GroupID]
     /// The newest version that the sender has heard of: what the request writes comes after it. Zero from senders that
-    /// keep no time, and in a cluster below ``Level/transactions``.
+    /// keep no time.
     public var time = Version.zero
     public var transaction: TransactionMark?
     /// How long the sender still waits; 0 means without a limit.
@@ -72,7 +72,7 @@ public struct GroupRequest: Sendable {
     /// of which (`part`, nothing for the first).
     public static let statementsOfPart: Int32 = 1_000
 
-    /// The part of an insertion from ``Level/insertionParts`` on. Five parts of other statements make one: a request
+    /// The part of an insertion. Five parts of other statements make one: a request
     /// has one part, and all groups are to get much of it.
     package static func part(ofInsertion statementID: Int32) -> Int32 {
         let joined: Int32 = 5
