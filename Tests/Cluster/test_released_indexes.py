@@ -1,4 +1,4 @@
-"""Indexes and validators that a build made which had neither ICU nor PCRE2."""
+"""Indexes and validators of the release at 3415180, which had neither ICU nor PCRE2."""
 
 import pytest
 from conftest import AS_INSTALLED, ROOT, Cluster
@@ -6,7 +6,7 @@ from pymongo.errors import DuplicateKeyError, WriteError
 from test_membership import wait_until
 from test_released import DATABASE, Alone, is_as_it_was, unpack
 
-RELEASED = ROOT / "Tests/Released/2026-12-25"
+RELEASED = ROOT / "Tests/Released/2026-12-22-collations"
 CASELESS = {"locale": "en", "strength": 2}
 
 
