@@ -22,8 +22,12 @@ struct VirtualCollections: CatalogClient {
         guard let collection = specification.collection(of: command.body) else { return }
         let namespace = Namespace(trusted: command.database, collection)
         try refuseAbsent(namespace)
-        if specification.effect == .writes, collection == systemProfile || showsUsers(namespace) {
-            throw QueryError(.invalidNamespace, "cannot write to '\(namespace)'")
+        guard specification.effect == .writes else { return }
+        if collection == systemProfile { throw QueryError(.invalidNamespace, "cannot write to '\(namespace)'") }
+        if showsUsers(namespace) {
+            throw QueryError(
+                .invalidNamespace,
+                "cannot write to '\(namespace)': use the commands for users and roles, such as dropUser and dropRole")
         }
     }
 
