@@ -24,7 +24,8 @@ struct NameTable<Value: Sendable>: Sendable {
         return nil
     }
 
-    private static func bucket(of name: BSONString) -> Int {
+    /// A number below 64.
+    static func bucket(of name: BSONString) -> Int {
         (name.utf8.count &* 7 &+ Int(name.utf8.first ?? 0) &+ Int(name.utf8.last ?? 0) &* 3) & 63
     }
 }

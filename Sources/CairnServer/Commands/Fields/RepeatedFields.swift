@@ -15,8 +15,8 @@ enum RepeatedFields {
             "killAllSessions", "killAllSessionsByPattern",
         ].map { ($0, true) })
 
-    /// So many names are compared one by one, which is quicker than to hash them.
-    private static let comparedNamesMax = 16
+    /// So many names go through a Bloom filter of one word, which allocates nothing. More would fill it.
+    private static let filteredNamesMax = 16
 
     /// - Throws: code 40415.
     /// - Complexity: linear; BSON's own limit on depth bounds the recursion.
@@ -30,21 +30,24 @@ enum RepeatedFields {
     }
 
     private static func refuse(in document: Document, of owner: BSONString) throws(QueryError) {
-        var first: [BSONString] = []
-        first.reserveCapacity(comparedNamesMax)
-        var laterHashes: Set<Int> = []
+        var filter: UInt64 = 0
+        var hashes: Set<Int> = []
         for (place, element) in document.enumerated() {
             let name = element.name
-            var isRepeated = first.contains(name)
-            if place < comparedNamesMax {
-                first.append(name)
-            } else if !laterHashes.insert(name.hashValue).inserted {
-                isRepeated = document.prefix(place).contains { $0.name == name }
+            let mayRepeat: Bool
+            if place < filteredNamesMax {
+                let bit: UInt64 = 1 << NameTable<Bool>.bucket(of: name)
+                mayRepeat = filter & bit != 0
+                filter |= bit
+            } else {
+                if hashes.isEmpty { hashes = Set(document.prefix(place).map(\.name.hashValue)) }
+                mayRepeat = !hashes.insert(name.hashValue).inserted
             }
-            guard !isRepeated else {
+            if mayRepeat, document.prefix(place).contains(where: { $0.name == name }) {
                 throw QueryError(
                     .unknownField, "BSON field \(brief: .string(name)) of '\(owner)' is there twice; send it once")
             }
+            guard element.type == .document || element.type == .array else { continue }
             if parts[name] != nil {
                 try refuse(below: element.value, of: name)
             } else if name == "$facet" {
