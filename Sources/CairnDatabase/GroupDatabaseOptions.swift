@@ -75,8 +75,8 @@ public struct GroupDatabaseOptions: Sendable {
     /// How much a write may change before others have their turn, in units of about a microsecond.
     public var changeCostAtOnce = 4_000
     /// Bytes that were written and are not applied yet above which large writes do not go on: whatever else is written
-    /// waits behind those bytes.
-    public var bytesUnderWayOfLargeWrites = 2 << 20
+    /// waits behind those bytes, and behind as many of each other group in the node's log. One slice adds half as many.
+    public var bytesUnderWayOfLargeWrites = 1 << 20
     /// Documents that a statement about many changes before others have their turn: some milliseconds' work.
     public var documentsChangedAtOnce = 500
     /// What queries of the node may hold together; nil for no more than each one's own limits.

@@ -57,6 +57,24 @@ import Testing
         #expect((4...8).contains(group.proposals - before))
     }
 
+    @Test(arguments: [GroupOperation.insert, .update])
+    func F03_littleOfALargeWriteIsInTheLogAtATime(operation: GroupOperation) throws {
+        clock.nanosecondsOfReading = 0
+        var random = SeededGenerator(seed: 4)
+        let documents: [Document] = (0..<100).map { ["_id": Value($0), "v": .binary(Binary(random.bytes(100_000)))] }
+        if operation == .update {
+            write(.insert, documents)
+            try finish()
+        }
+        group.commits = false
+        write(operation, operation == .insert ? documents : [["q": [:], "u": ["$inc": ["n": 1]], "multi": true]])
+        try group.settle()
+        #expect((1..<1_800_000).contains(group.uncommitted.reduce(0) { $0 + $1.payload.count }))
+        group.commits = true
+        try finish()
+        #expect(answers.last == 100)
+    }
+
     @Test(arguments: [1, 400], [false, true])
     func F12_aWriteToALeaderThatCommitsNothingEndsAfterItsTime(count: Int, isNewInOffice: Bool) throws {
         group.commits = false

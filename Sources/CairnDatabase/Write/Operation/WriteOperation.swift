@@ -50,6 +50,7 @@ struct WriteOperation {
     private let transactionBegan: TipPosition
     /// What it has written: about a microsecond for each key and each KiB.
     private var cost = 0
+    private var valueBytesWritten = 0
     /// True once the current statement has passed ``reserve()``.
     private var holdsReservation = false
     /// True if streams must see the current statement's documents in their place among the others'.
@@ -255,9 +256,10 @@ struct WriteOperation {
     /// True if the request has done so much that others are to go first.
     var mustYield: Bool { cost >= term.options.changeCostAtOnce || meter.isSpent || isSliceOver }
 
+    /// A slice ends by its bytes too: the loop copies megabytes in less time than the disks need for them.
     var isSliceOver: Bool {
         guard cost >= Self.sliceCostMin, let slice else { return false }
-        return slice.now() > slice.endsAt
+        return valueBytesWritten >= term.options.bytesUnderWayOfLargeWrites / 2 || slice.now() > slice.endsAt
     }
 
     /// How many statements' documents to look for together: those behind them would not be reached in this slice.
@@ -290,6 +292,7 @@ struct WriteOperation {
     mutating func put(_ key: [UInt8], _ value: ArraySlice<UInt8>) {
         beginApplying()
         cost &+= 1 &+ value.count >> 10
+        valueBytesWritten &+= value.count
         if let transaction { transaction.set(key, value) } else { term.put(key, value) }
     }
 
