@@ -73,6 +73,8 @@ import Testing
     /// Reads everything, every way, and says what is not as it was at the mark that the engine shows.
     private func read(_ sample: Sample, _ disk: SimulatedFileSystem) throws -> String? {
         let background = ManualBackgroundExecutor()
+        // A job that stays behind holds the engine, which holds the executor.
+        defer { background.discardAll() }
         let engine = try Engine.open(
             directory: "/e", fileSystem: disk, options: sample.options, background: background)
         defer { try? engine.close() }
