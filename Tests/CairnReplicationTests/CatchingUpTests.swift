@@ -37,7 +37,7 @@ import Testing
         tablet.onApply = { [unowned host] entry in
             former?(entry)
             applied += 1
-            if host.batch?.isEmpty == false { aheadOfTheLog += 1 }
+            if host.logPipeline.hasUnsubmitted { aheadOfTheLog += 1 }
         }
         for _ in 0..<200 {
             try cluster.load(milliseconds: 1)

@@ -39,6 +39,6 @@ import Testing
         let host = try #require(cluster.nodes[0].host)
         // Signs may be waiting in its sockets: of the time that it stood still only a part counts.
         host.tick(now: cluster.nodes[0].clock + 5_000 * SimulatedCluster.millisecond)
-        #expect(host.absentPeers.isEmpty)
+        #expect(host.links.absent.isEmpty)
     }
 }

@@ -68,12 +68,12 @@ struct SnapshotSpeedTests {
         cluster.heal()
         try #require(try cluster.run { senders.count == 2 })
         let (other, vital) = (senders[0], senders[1])
-        #expect(host.snapshotSpeed == Self.bytesPerSecond)
+        #expect(host.outgoingSnapshots.bytesPerSecond == Self.bytesPerSecond)
 
         cluster.nodes[2].kill()
-        try #require(try cluster.run(limit: 1_000) { host.snapshotSpeed == Self.bytesPerSecond * 4 })
+        try #require(try cluster.run(limit: 1_000) { host.outgoingSnapshots.bytesPerSecond == Self.bytesPerSecond * 4 })
         try #require(try cluster.run { vital.acknowledged == vital.totalBytes })
         #expect(other.acknowledged < other.totalBytes)
-        #expect(try cluster.run(limit: 1_000) { host.snapshotSpeed <= Self.bytesPerSecond })
+        #expect(try cluster.run(limit: 1_000) { host.outgoingSnapshots.bytesPerSecond <= Self.bytesPerSecond })
     }
 }

@@ -15,14 +15,3 @@ public enum BusySign {
         builder.finish(transport)
     }
 }
-
-extension GroupHost {
-    /// Takes a peer's ``BusySign``.
-    func excuse(_ peer: NodeID) {
-        guard let link = links.firstIndex(where: { $0.peer == peer }) else { return }
-        let timeout = options.raft.electionTimeout.nanoseconds
-        // Quiet groups wake when the host stops waiting, and must not wait all over again.
-        guard links[link].watch.excuse(at: patience, timeout: timeout) else { return }
-        for replica in active where replica.failure == nil { replica.core.excuse(peer) }
-    }
-}

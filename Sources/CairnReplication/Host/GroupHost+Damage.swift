@@ -36,7 +36,7 @@ extension GroupHost {
             // Without the note the next life may have to find the damage again.
             onGroupFailure?(ReplicationError(.stateMachine, group: replica.group, "the damage is not noted: \(error)"))
         }
-        endSnapshotSenders(of: replica)
+        outgoingSnapshots.cancel(of: replica)
         replica.unapplied = []
         replica.core.loseState(now: now)
         markDirty(replica)
@@ -45,4 +45,32 @@ extension GroupHost {
     static func rebuilding(_ group: GroupID, _ reason: String) -> ReplicationError {
         ReplicationError(.damaged, group: group, "the tablet is being rebuilt from a snapshot of the leader: \(reason)")
     }
+
+    // MARK: A lost log
+
+    /// Notes that a group's log is lost here.
+    func lose(_ group: GroupID, _ log: GroupLog) { lost.add(group, log: log, request: nextSeed(), now: now) }
+
+    /// Stops a replica that turns out to lack what it had acknowledged.
+    func forsake(_ replica: Replica, acknowledgedThrough through: LogIndex) {
+        fail(
+            replica,
+            ReplicationError(
+                .damaged, group: replica.group,
+                "the disk has lost the log behind entry \(replica.core.status.last.index): it had gone up to \(through)"
+            ))
+        lose(replica.group, replica.log)
+    }
+
+    func requestRemovalOfLost() {
+        guard !isShuttingDown else { return }
+        for (group, request) in lost.takeDueRequests(now: now, interval: options.raft.electionTimeout.nanoseconds) {
+            for peer in links.peers {
+                links.send(Message(from: node, to: peer, term: .zero, kind: .logLost(request: request)), of: group)
+            }
+        }
+    }
+
+    /// Groups whose replicas here are lost, and which go on without this node: the replicas may be made anew.
+    public var releasedGroups: [GroupID] { lost.released }
 }

@@ -13,20 +13,17 @@ extension GroupHost {
             // A follower that catches up has much to apply. It goes on in a later turn, so that the heartbeats and
             // votes of other groups wait for one share only.
             if replica.hasReady, isSliceSpent() {
-                replica.hadItsShare = true
+                replica.hasSpentSlice = true
                 return markDirty(replica)
             }
         }
     }
 
     private func carryOut(_ ready: Ready, of replica: Replica) {
-        if let receipt = ready.receipt {
-            append(ready, of: replica)
-            receipts.append(PersistTicket(replica: replica, receipt: receipt))
-        }
-        for message in ready.messages { send(message, of: replica.group) }
+        if let receipt = ready.receipt { logPipeline.append(ready, receipt: receipt, of: replica) }
+        for message in ready.messages { links.send(message, of: replica.group) }
         if let metadata = ready.snapshotToInstall {
-            install(metadata, in: replica)
+            incomingSnapshots.install(metadata, in: replica)
             guard replica.failure == nil else { return }
         }
         if !ready.committed.isEmpty, ready.isSteadyAppend, !replica.hasReady {
@@ -37,21 +34,29 @@ extension GroupHost {
         }
         if let configuration = ready.configuration { learnMembers(configuration.configuration, of: replica) }
         if let change = ready.role { take(change, of: replica) }
-        for read in ready.reads where read.context == replica.round?.context {
-            replica.confirmedReads.append((index: read.index, reads: replica.round!.reads))
-            replica.round = nil
+        for read in ready.reads { replica.reads.confirmRound(read.context, at: read.index) }
+        for context in ready.abandonedReads {
+            replica.reads.failRound(context, with: .notLeader(leader: replica.core.leader))
         }
-        for context in ready.abandonedReads where context == replica.round?.context {
-            let reads = replica.round!.reads
-            replica.round = nil
-            for read in reads { read.completion(.failure(.notLeader(leader: replica.core.leader))) }
-        }
-        if !replica.confirmedReads.isEmpty { answerReads(of: replica) }
-        for peer in ready.snapshotsToSend { beginSnapshot(to: peer, of: replica) }
+        answerReads(of: replica)
+        for peer in ready.snapshotsToSend { outgoingSnapshots.begin(to: peer, of: replica) }
         if let error = ready.logFailure {
             fail(replica, ReplicationError(.damaged, group: replica.group, "entry \(error.index): \(error.message)"))
             if replica.hasPeers { lose(replica.group, replica.log) }
         }
+    }
+
+    private func beginReadRound(_ replica: Replica) {
+        guard let context = replica.reads.beginRound() else { return }
+        do { try replica.core.requestRead(context: context) } catch {
+            switch error {
+            case .notLeader(let leader): replica.reads.failRound(context, with: .notLeader(leader: leader))
+            }
+        }
+    }
+
+    private func answerReads(of replica: Replica) {
+        if replica.reads.hasConfirmed { replica.reads.answer(through: replica.stateMachine.appliedIndex) }
     }
 
     /// Applies what has let the log go first. Somebody waits for the log, and it has a thread of its own.
@@ -112,23 +117,29 @@ extension GroupHost {
     private func applyWaiting(to replica: Replica) {
         let entries = exchange(&replica.unapplied, with: [])
         guard !entries.isEmpty, apply(entries, to: replica) else { return }
-        if !replica.confirmedReads.isEmpty { answerReads(of: replica) }
-        if replica.hasReady || !replica.reads.isEmpty { markDirty(replica) }
+        answerReads(of: replica)
+        if replica.hasReady || replica.reads.hasWaiting { markDirty(replica) }
     }
 
     /// Stops one group on this node; the other replicas of it, and the other groups here, go on.
     func fail(_ replica: Replica, _ error: ReplicationError) {
         guard replica.failure == nil else { return }
         replica.failure = error
-        if replica.role.isLeader { noteResignation() }
+        if replica.role.isLeader { links.noteResignation() }
         markDirty(replica)
-        endSnapshots(of: replica)
-        abandonReads(of: replica, .unavailable)
+        windDown(replica)
+        onGroupFailure?(error)
+    }
+
+    /// Ends the snapshots, reads and role of a replica that stops here.
+    func windDown(_ replica: Replica) {
+        outgoingSnapshots.cancel(of: replica)
+        incomingSnapshots.discard(of: replica)
+        replica.reads.failAll(with: .unavailable)
         if replica.role != .follower(leader: nil) {
             replica.role = .follower(leader: nil)
             replica.stateMachine.roleDidChange(replica.role)
         }
-        onGroupFailure?(error)
     }
 
     private func take(_ change: RoleChange, of replica: Replica) {
@@ -138,48 +149,18 @@ extension GroupHost {
         // A new leader may not have heard yet that it is the preferred one, and must not give the office back at once.
         replica.preferredReadySince = nil
         if replica.role.isLeader {
-            if change.role != .leader, change.leader == nil { noteResignation() }
-            endSnapshotSenders(of: replica)
-            let reads = replica.reads
-            replica.reads = []
-            for read in reads { read.completion(.failure(.notLeader(leader: change.leader))) }
+            if change.role != .leader, change.leader == nil { links.noteResignation() }
+            outgoingSnapshots.cancel(of: replica)
+            replica.reads.failWaiting(with: .notLeader(leader: change.leader))
         }
         replica.role = role
         replica.stateMachine.roleDidChange(role)
     }
 
-    // MARK: Messages
-
-    func send(_ message: Message, of group: GroupID) {
-        guard let link = links.firstIndex(where: { $0.peer == message.to }) else { return }
-        var message = message
-        if !peersReadPromises, case .heartbeatResponse(var response) = message.kind {
-            response.promise = 0
-            message.kind = .heartbeatResponse(response)
-        }
-        links[link].raft.add(message, of: group, to: transport)
-    }
-
-    func send(_ message: SnapshotMessage, to peer: NodeID, of group: GroupID) {
-        guard let link = links.firstIndex(where: { $0.peer == peer }) else { return }
-        links[link].bulk.add(group: group, byteCount: message.byteCountHint, to: transport) { frame in
-            message.append(to: &frame)
-        }
-    }
-
     func learnMembers(_ configuration: Configuration, of replica: Replica) {
         replica.hasPeers = configuration.members.contains { $0 != node }
         replica.mayBeMisplaced = true
-        for peer in configuration.members where peer != node { addLink(to: peer) }
-    }
-
-    func addLink(to peer: NodeID) {
-        guard !Self.nobody.contains(peer), !links.contains(where: { $0.peer == peer }) else { return }
-        links.append(
-            PeerLink(
-                peer: peer, watch: PeerWatch(since: patience),
-                raft: FrameBuilder(cluster: options.cluster, node: node, peer: peer, channel: .raft),
-                bulk: FrameBuilder(cluster: options.cluster, node: node, peer: peer, channel: .bulk)))
+        for peer in configuration.members { links.add(peer) }
     }
 }
 

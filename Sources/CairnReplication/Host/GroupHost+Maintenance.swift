@@ -8,7 +8,7 @@ extension GroupHost {
         let purges = now >= nextPurge
         if purges { nextPurge = now + options.purgeNanoseconds }
         for replica in active where replica.failure == nil {
-            expireReads(of: replica)
+            if replica.reads.expire(askedBefore: now - min(now, options.readTimeoutNanoseconds)) { markDirty(replica) }
             if purges { purge(replica) }
             inquire(replica)
             retryApplying(to: replica)
@@ -69,7 +69,7 @@ extension GroupHost {
             target = durable
         }
         guard target >= first.rawValue else { return }
-        purge(log, through: LogIndex(target))
+        logPipeline.purge(log, through: LogIndex(target))
         replica.core.compacted(through: LogIndex(target))
     }
 

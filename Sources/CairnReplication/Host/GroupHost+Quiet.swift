@@ -4,45 +4,34 @@ import CairnRaft
 /// Groups that nobody uses cost nothing: only *active* replicas are ticked and looked after, and hosts watch over each other
 /// in place of the groups that are quiet.
 ///
-/// Each host shows itself to every other one once a heartbeat interval (``NodeSign``), whatever the number of groups. A peer
-/// that is not heard of for an election timeout is *absent*; the cores of all groups hear of that and wake where it concerns
-/// them, at random moments within another election timeout. A peer that comes back, has started anew, or lost an office
-/// without an heir, is looked at again likewise. So a quiet group finds another leader as soon as one that is awake.
-///
-/// The time of a host that was stopped counts only in part, as in the core: signs may be waiting in its sockets.
+/// When a peer becomes absent (``PeerLinks``), the cores of all groups hear of that and wake where it concerns them, at
+/// random moments within another election timeout. A peer that comes back, has started anew, or lost an office without
+/// an heir, is looked at again likewise. So a quiet group finds another leader as soon as one that is awake.
 extension GroupHost {
     // MARK: Signs of life
 
     func exchangeSigns(elapsed: UInt64) {
-        let timeout = options.raft.electionTimeout.nanoseconds
-        patience += min(elapsed, timeout / 2)
-        if now >= nextSign {
-            nextSign = now + options.raft.heartbeatInterval.nanoseconds
-            let sign = NodeSign(host: hostNumber, resignations: resignations)
-            for position in links.indices {
-                links[position].raft.add(group: .node, byteCount: NodeSign.byteCount, to: transport) { frame in
-                    sign.append(to: &frame)
-                }
-            }
-        }
-        let silent = links.filter { $0.watch.isSilent(at: patience, timeout: timeout) }.map(\.peer)
-        guard silent != absentPeers else { return }
-        absentPeers = silent
+        guard links.tick(now: now, elapsed: elapsed) else { return }
         for replica in replicas where replica.failure == nil {
-            replica.core.setAbsent(silent, now: now)
+            replica.core.setAbsent(links.absent, now: now)
             markDirty(replica)
         }
     }
 
     func take(_ sign: NodeSign, from peer: NodeID) {
-        guard let link = links.firstIndex(where: { $0.peer == peer }),
-            links[link].watch.take(sign, at: patience)
-        else { return }
+        guard links.take(sign, from: peer) else { return }
         for replica in replicas where replica.failure == nil && !replica.role.isLeader {
             guard replica.core.isQuiet, replica.core.leader == peer else { continue }
             replica.core.wake(now: now)
             markDirty(replica)
         }
+    }
+
+    /// Takes a peer's ``BusySign``.
+    func excuse(_ peer: NodeID) {
+        // Quiet groups wake when the host stops waiting, and must not wait all over again.
+        guard links.takeBusySign(from: peer) else { return }
+        for replica in active where replica.failure == nil { replica.core.excuse(peer) }
     }
 
     /// Notes that a request for the group has come here, where it is not led: in a quiet group, makes sure that it is led at all.
@@ -109,12 +98,9 @@ extension GroupHost {
     }
 
     private func owesOffice(_ replica: Replica) -> Bool {
-        guard let preferred = replica.preferredLeader, preferred != node, !absentPeers.contains(preferred) else {
+        guard let preferred = replica.preferredLeader, preferred != node, !links.absent.contains(preferred) else {
             return false
         }
         return replica.core.mayTakeOffice(preferred)
     }
-
-    /// Notes that a replica here does not lead any more and knows of nobody who does. Its followers may be quiet.
-    func noteResignation() { resignations += 1 }
 }

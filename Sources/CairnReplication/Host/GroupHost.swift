@@ -2,7 +2,6 @@ import CairnBase
 public import CairnFiles
 public import CairnRaft
 public import CairnStorage
-import DequeModule
 
 /// Hosts all groups of one event loop.
 ///
@@ -25,8 +24,8 @@ public final class GroupHost {
     public let node: NodeID
     let options: GroupHostOptions
     let log: SharedLog
-    let sink: any LogSink
-    let transport: any PeerTransport
+    let logPipeline: LogPipeline
+    let links: PeerLinks
     let fileSystem: any FileSystem
     /// The directory that holds `GROUP/tablet`; snapshots on their way live beside the tablet.
     let directory: String
@@ -43,7 +42,10 @@ public final class GroupHost {
     /// so.
     public var isSliceSpent: () -> Bool = { false }
     /// Whether all peers can read the promise in an answer to a heartbeat. Older ones would refuse the frame.
-    public var peersReadPromises = true
+    public var peersReadPromises: Bool {
+        get { links.peersReadPromises }
+        set { links.peersReadPromises = newValue }
+    }
     /// Whether this node should not lead: it hands its offices over, and declines those that it is offered.
     public var declinesOffices = false {
         didSet {
@@ -60,7 +62,7 @@ public final class GroupHost {
     /// Why this host does nothing any more; nil while it works.
     public private(set) var failure: ReplicationError?
     /// Batches that were given to the log and are not on the disk yet.
-    public var logBatchesInFlight: Int { inFlight.count }
+    public var logBatchesInFlight: Int { logPipeline.inFlightCount }
     public internal(set) var statistics = GroupHostStatistics()
 
     /// The time of the latest call that brought one.
@@ -70,32 +72,17 @@ public final class GroupHost {
     var index = GroupIndex()
     /// Groups that were refused at ``add(group:voters:preferredLeader:stateMachine:)``, with the reason.
     var refused: [GroupID: ReplicationError] = [:]
-    /// Groups whose part of the log is lost here.
-    var lost: [GroupID: LostReplica] = [:]
-    var links: [PeerLink] = []
+    var lost = LostReplicas()
     /// Replicas that are awake or have something else to see to.
     var active: [Replica] = []
     /// The last of the others that had its turn.
     var nextQuiet = 0
-    /// Peers that were not heard of for an election timeout.
-    var absentPeers: [NodeID] = []
-    /// The clock by which peers are waited for.
-    var patience: UInt64 = 0
-    var nextSign: UInt64 = 0
-    /// See ``NodeSign``.
-    let hostNumber: UInt64
-    var resignations: UInt64 = 0
     private var dirty: [Replica] = []
     private var draining: [Replica] = []
     private var isFlushing = false
     /// Replicas whose committed entries are applied once this flush has sent its frames and its batch.
     var applyingLast: [Replica] = []
 
-    /// What the next batch will make durable.
-    var batch: LogBatch?
-    var receipts: [PersistTicket] = []
-    private var lastBatch: UInt64 = 0
-    private var inFlight: Deque<BatchInFlight> = []
     /// The log has not answered for longer than it may.
     var isLogStalled = false
     private var logPatienceEnds: UInt64 = 0
@@ -104,14 +91,11 @@ public final class GroupHost {
     var nextSpaceReading: UInt64 = 0
     var nextPurge: UInt64 = 0
     var nextMaintenance: UInt64 = 0
-    var nextReadContext: UInt64 = 1
-    var nextTransfer: UInt64 = 1
-    /// Snapshot bytes that may be sent now.
-    var snapshotBudget: UInt64 = 0
-    /// Whether a group could commit nothing without its snapshot at the last tick. Those of other groups wait then.
-    var hasVitalSnapshot = false
     /// Where the files of snapshots are synced; nil for on the loop.
     public var background: (any BackgroundExecutor)?
+    private(set) lazy var outgoingSnapshots = OutgoingSnapshots(self, seed: seed)
+    var incomingSnapshots: IncomingSnapshots { IncomingSnapshots(self) }
+    private let seed: UInt64
     private var generator: UInt64
 
     /// - Parameters:
@@ -125,17 +109,16 @@ public final class GroupHost {
     ) throws(ReplicationError) {
         self.node = node
         self.log = log
-        self.sink = sink
-        self.transport = transport
+        logPipeline = LogPipeline(sink: sink)
         self.fileSystem = fileSystem
         self.directory = directory
         self.options = try options.validated()
         space = DiskSpace(reserveBytes: options.spaceReserveBytes)
         self.generator = seed
-        hostNumber = seed
+        self.seed = seed
+        links = PeerLinks(node: node, hostNumber: seed, transport: transport, options: self.options)
         self.now = now
         lastTick = now
-        self.nextTransfer = seed | 1
     }
 
     /// The groups that are hosted and work, in the order in which they were added.
@@ -162,8 +145,12 @@ public final class GroupHost {
             replica.core.tick(now: now)
             if replica.hasReady { markDirty(replica) }
         }
-        tickLost()
-        tickSnapshots(elapsed: elapsed)
+        requestRemovalOfLost()
+        outgoingSnapshots.refillBudget(elapsed: elapsed)
+        for replica in active where replica.failure == nil {
+            outgoingSnapshots.tick(replica)
+            incomingSnapshots.tick(replica)
+        }
         if now >= nextMaintenance {
             nextMaintenance = now + 100_000_000
             maintain()
@@ -204,12 +191,12 @@ public final class GroupHost {
 
     private func take(_ message: PeerMessage) throws(PeerCodecError) {
         guard failure == nil else { return }
-        let isKnown = links.contains { $0.peer == message.sender }
+        let isKnown = links.contains(message.sender)
         if message.group == .node {
             if message.bytes == [BusySign.kind] { return excuse(message.sender) }
             return take(try NodeSign(decoding: message.bytes), from: message.sender)
         }
-        if isKnown, !lost.isEmpty, lost[message.group] != nil { return try takeForLost(message) }
+        if isKnown, lost.log(of: message.group) != nil { return try lost.take(message, to: node) }
         guard let replica = index[message.group], replica.failure == nil, isKnown else {
             statistics.unknownMessages += 1
             return
@@ -229,6 +216,23 @@ public final class GroupHost {
         if let through = replica.core.lostThrough { forsake(replica, acknowledgedThrough: through) }
     }
 
+    private func take(_ message: SnapshotMessage, from peer: NodeID, in replica: Replica) {
+        switch message {
+        case .begin(let transfer, let metadata, let files, let keys):
+            incomingSnapshots.begin(transfer, metadata, files, keys, from: peer, in: replica)
+        case .chunk(let transfer, let file, let offset, let position, let checksum, let bytes):
+            incomingSnapshots.accept(transfer, from: peer, in: replica) { receiver throws(FileError) in
+                try receiver.accept(file: file, offset: offset, position: position, checksum: checksum, bytes, now: now)
+            }
+        case .cancel(let transfer):
+            if replica.receiver(of: transfer, from: peer) != nil { incomingSnapshots.discard(of: replica) }
+        case .progress(let transfer, let position):
+            outgoingSnapshots.takeProgress(position, of: transfer, from: peer, in: replica)
+        case .finished(let transfer, let outcome):
+            outgoingSnapshots.takeOutcome(outcome, of: transfer, from: peer, in: replica)
+        }
+    }
+
     /// A connection to `peer` broke, so that frames on their way may be lost: leaders probe it before they send it more.
     public func peerDisconnected(_ peer: NodeID) {
         guard failure == nil else { return }
@@ -241,15 +245,14 @@ public final class GroupHost {
     /// The log has made a batch durable, and all batches before it.
     public func logPersisted(_ batch: UInt64) {
         guard failure == nil else { return }
-        while let first = inFlight.first, first.id <= batch {
-            inFlight.removeFirst()
-            for ticket in first.tickets where ticket.replica.failure == nil {
+        while let tickets = logPipeline.takeTickets(through: batch) {
+            for ticket in tickets where ticket.replica.failure == nil {
                 if let last = ticket.receipt.last { ticket.replica.log.persisted(through: last) }
                 ticket.replica.core.persisted(ticket.receipt)
                 markDirty(ticket.replica)
             }
         }
-        if inFlight.isEmpty { isLogStalled = false }
+        if logPipeline.inFlightCount == 0 { isLogStalled = false }
     }
 
     /// The log could not make a batch durable. The host stops: what the disk holds is unknown until the next start.
@@ -260,7 +263,7 @@ public final class GroupHost {
     func stop(_ error: ReplicationError) {
         guard failure == nil else { return }
         failure = error
-        for replica in replicas { abandonReads(of: replica, .unavailable) }
+        for replica in replicas { replica.reads.failAll(with: .unavailable) }
         onFailure?(error)
     }
 
@@ -288,6 +291,47 @@ public final class GroupHost {
         return replica
     }
 
+    // MARK: Linearizable reads
+
+    /// The index that a linearizable read may be answered at, given at once under a leader's lease.
+    ///
+    /// The read is linearizable once ``appliedIndex(of:)`` has reached it, which it has after a ``flush()``.
+    ///
+    /// - Parameter now: read from the clock for this call, never remembered: the process may have stood still since.
+    /// - Returns: nil when this replica does not lead, or cannot be sure that it still does; use
+    ///   ``readIndex(_:completion:)`` then.
+    public func leaseReadIndex(_ group: GroupID, now: UInt64) -> LogIndex? {
+        guard failure == nil, let replica = index[group], replica.failure == nil else { return nil }
+        return replica.leaseReadIndex(now: now)
+    }
+
+    /// Confirms with a majority that this replica leads, and completes once what was committed when the call was made is
+    /// applied here.
+    ///
+    /// Reads that come while a round is under way share the next one. The completion is called exactly once, from a later
+    /// ``flush()`` or ``tick(now:)`` or, when the answer is known, at once.
+    public func readIndex(
+        _ group: GroupID, completion: @escaping (Result<LogIndex, GroupReadError>) -> Void
+    ) {
+        guard failure == nil, !isLogStalled, let replica = index[group], replica.failure == nil else {
+            completion(.failure(.unavailable))
+            return
+        }
+        guard replica.core.role == .leader else {
+            completion(.failure(.notLeader(leader: replica.core.leader)))
+            return
+        }
+        replica.reads.add(at: now, completion: completion)
+        markDirty(replica)
+    }
+
+    /// Has the group's followers learn at once of what commits: one of them is about to answer a read that must see it.
+    public func announceCommits(of group: GroupID) {
+        guard failure == nil, let replica = index[group], replica.failure == nil else { return }
+        replica.core.announceCommits()
+        markDirty(replica)
+    }
+
     // MARK: Flush
 
     func markDirty(_ replica: Replica) {
@@ -310,8 +354,8 @@ public final class GroupHost {
         while !dirty.isEmpty {
             swap(&dirty, &draining)
             for replica in draining {
-                if replica.hadItsShare {
-                    replica.hadItsShare = false
+                if replica.hasSpentSlice {
+                    replica.hasSpentSlice = false
                     replica.isBehind = true
                     postponed.append(replica)
                     continue
@@ -342,20 +386,8 @@ public final class GroupHost {
     private func dispatch() {
         guard failure == nil else { return }
         // The frames first: their way is longer than that to the own disk.
-        for position in links.indices {
-            links[position].raft.finish(transport)
-            links[position].bulk.finish(transport)
-        }
-        submitBatch()
-    }
-
-    private func submitBatch() {
-        guard let batch, !batch.isEmpty else { return }
-        self.batch = nil
-        inFlight.append(BatchInFlight(id: batch.id, submittedAt: now, tickets: receipts))
-        receipts.removeAll(keepingCapacity: true)
-        statistics.logBatches += 1
-        sink.submit(batch)
+        links.finishFrames()
+        if logPipeline.submit(at: now) { statistics.logBatches += 1 }
     }
 
     // MARK: Watchdog
@@ -365,9 +397,7 @@ public final class GroupHost {
     /// A follower is asked to take over first, which takes a round trip; where nobody can, or nobody has within an election
     /// timeout, the leader gives up its office without an heir.
     private func watchLog() {
-        guard let oldest = inFlight.first, now > oldest.submittedAt,
-            now - oldest.submittedAt > options.logStallNanoseconds
-        else { return }
+        guard let since = logPipeline.waitsSince, now > since, now - since > options.logStallNanoseconds else { return }
         // A full disk answers, and reads need none of it: see `watchSpace`.
         guard !log.isOutOfSpace else { return isLogStalled = false }
         if !isLogStalled {
@@ -383,12 +413,7 @@ public final class GroupHost {
     }
 
     /// Whether everything handed to the log has come back.
-    var isLogIdle: Bool { inFlight.isEmpty && (batch?.isEmpty ?? true) }
-
-    func nextBatch() -> UInt64 {
-        lastBatch += 1
-        return lastBatch
-    }
+    var isLogIdle: Bool { logPipeline.inFlightCount == 0 && !logPipeline.hasUnsubmitted }
 
     func nextSeed() -> UInt64 {
         // SplitMix64's step: neighbouring groups get unrelated seeds.
@@ -398,18 +423,6 @@ public final class GroupHost {
         mixed = (mixed ^ (mixed >> 27)) &* 0x94D0_49BB_1331_11EB
         return mixed ^ (mixed >> 31)
     }
-}
-
-/// What one Ready waits for.
-struct PersistTicket {
-    let replica: Replica
-    let receipt: PersistReceipt
-}
-
-private struct BatchInFlight {
-    let id: UInt64
-    let submittedAt: UInt64
-    let tickets: [PersistTicket]
 }
 
 /// Counts since the start of a host, for metrics.

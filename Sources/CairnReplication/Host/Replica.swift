@@ -1,6 +1,5 @@
 import CairnBase
 import CairnRaft
-import DequeModule
 
 /// One group's replica on this node, as its host keeps it.
 final class Replica {
@@ -18,7 +17,7 @@ final class Replica {
     var role = ReplicaRole.follower(leader: nil)
     var isDirty = false
     /// Whether it has more to do than this turn of the loop has time for.
-    var hadItsShare = false
+    var hasSpentSlice = false
     /// Whether that was so in its last turn.
     var isBehind = false
     /// Its place among the host's active replicas; nil while it is not one.
@@ -40,12 +39,7 @@ final class Replica {
     /// As the core said when it was last asked.
     var isQuorumShortOfSpace = false
 
-    /// Reads that wait for a round to begin.
-    var reads: [PendingRead] = []
-    /// The round that is under way, and its reads.
-    var round: ReadRound?
-    /// Reads whose leadership was confirmed and that wait until their index is applied.
-    var confirmedReads: [(index: LogIndex, reads: [PendingRead])] = []
+    let reads = ReadIndexQueue()
 
     var senders: [SnapshotSender] = []
     /// Snapshots that wait for the tablet's flush.
@@ -59,6 +53,14 @@ final class Replica {
     var receiver: SnapshotReceiver?
     /// How the last incoming transfer ended, for a sender that did not hear it.
     var lastReceived: (transfer: SnapshotTransfer, outcome: SnapshotMessage.Outcome)?
+
+    func sender(of transfer: SnapshotTransfer, to peer: NodeID) -> SnapshotSender? {
+        senders.first { $0.transfer == transfer && $0.peer == peer }
+    }
+
+    func receiver(of transfer: SnapshotTransfer, from peer: NodeID) -> SnapshotReceiver? {
+        receiver?.transfer == transfer && receiver?.sender == peer ? receiver : nil
+    }
 
     /// Since when the preferred leader could take over, nil when it could not.
     var preferredReadySince: UInt64?
@@ -98,24 +100,6 @@ final class Replica {
         self.core = core
         self.hasPeers = hasPeers
     }
-}
-
-struct PendingRead {
-    let askedAt: UInt64
-    let completion: (Result<LogIndex, GroupReadError>) -> Void
-}
-
-struct ReadRound {
-    let context: UInt64
-    let reads: [PendingRead]
-}
-
-/// The frames being filled for one peer.
-struct PeerLink {
-    let peer: NodeID
-    var watch: PeerWatch
-    var raft: FrameBuilder
-    var bulk: FrameBuilder
 }
 
 /// Finds replicas by group: an array for the small numbers that groups have, a dictionary for others.

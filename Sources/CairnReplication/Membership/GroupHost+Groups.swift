@@ -43,7 +43,7 @@ extension GroupHost {
             refused[group] = nil
             index.insert(replica)
             replicas.append(replica)
-            replica.core.setAbsent(absentPeers, now: now)
+            replica.core.setAbsent(links.absent, now: now)
             replica.core.setDeclinesOffice(declinesOffices)
             markDirty(replica)
             if let deadlock = deadlock(of: replica) { onGroupFailure?(deadlock) }
@@ -53,6 +53,20 @@ extension GroupHost {
                 lose(group, log)
             }
             throw error
+        }
+    }
+
+    func groupDirectory(_ group: GroupID) -> String { "\(directory)/\(group.rawValue)" }
+
+    /// Whether a folder in a group's goes away at the next start.
+    static func isUnfinishedSnapshot(_ name: String) -> Bool {
+        name.hasPrefix(IncomingSnapshots.folderPrefix) || name.hasPrefix(OutgoingSnapshots.folderPrefix)
+    }
+
+    private func removeUnfinishedSnapshots(of group: GroupID) {
+        let parent = groupDirectory(group)
+        for name in (try? fileSystem.list(parent)) ?? [] where Self.isUnfinishedSnapshot(name) {
+            try? fileSystem.removeTree(parent + "/" + name)
         }
     }
 
@@ -103,7 +117,7 @@ extension GroupHost {
         }
         if log.term(at: applied.index) != applied.term {
             hardState.commit = applied.index
-            reset(log, to: applied, hardState: hardState)
+            logPipeline.reset(log, to: applied, hardState: hardState)
         }
         hardState.commit = max(hardState.commit, applied.index)
 

@@ -27,9 +27,8 @@ extension GroupHost {
 
     /// Says who the other nodes of the cluster are. Frames are taken from them and from members of groups alone.
     public func learnPeers(_ nodes: [NodeID]) {
-        for peer in nodes where peer != node { addLink(to: peer) }
-        let members = Set(replicas.flatMap { $0.core.configuration.members })
-        links.removeAll { !nodes.contains($0.peer) && !members.contains($0.peer) }
+        for peer in nodes { links.add(peer) }
+        links.keepOnly(Set(nodes + replicas.flatMap { $0.core.configuration.members }))
     }
 
     /// Takes the next step of the way, if there is one and it can be taken now.
@@ -51,7 +50,20 @@ extension GroupHost {
         }
     }
 
-    func change(_ replica: Replica, voters: [NodeID], learners: [NodeID]) {
+    /// On the leader: removes voters that have lost their logs. False if there are none.
+    private func removeLostVoters(of replica: Replica, _ status: RaftStatus) -> Bool {
+        let configuration = status.configuration
+        let staying = configuration.voters.filter { voter in
+            !status.peers.contains { $0.node == voter && $0.hasLostLog }
+        }
+        guard staying.count < configuration.voters.count else { return false }
+        if hasMajority(of: staying, status) {
+            change(replica, voters: staying, learners: configuration.learners)
+        }
+        return true
+    }
+
+    private func change(_ replica: Replica, voters: [NodeID], learners: [NodeID]) {
         // Refused while another change is under way or the term has no commit yet: the next round tries again.
         if (try? replica.core.changeMembership(voters: voters, learners: learners)) != nil { markDirty(replica) }
     }
@@ -63,7 +75,7 @@ extension GroupHost {
     }
 
     /// Whether the voters to be could commit: a change that they cannot confirm would leave the group between the two.
-    func hasMajority(of voters: [NodeID], _ status: RaftStatus) -> Bool {
+    private func hasMajority(of voters: [NodeID], _ status: RaftStatus) -> Bool {
         let alive = voters.count { voter in
             voter == node || status.peers.contains { $0.node == voter && $0.isActive }
         }
@@ -78,7 +90,7 @@ extension GroupHost {
             now >= replica.nextInquiry
         else { return }
         replica.nextInquiry = now + options.raft.electionTimeout.nanoseconds
-        replica.core.inquire(of: links.map(\.peer), now: now)
+        replica.core.inquire(of: links.peers, now: now)
         markDirty(replica)
     }
 
@@ -102,28 +114,23 @@ extension GroupHost {
     ///
     /// - Throws: ``ReplicationError`` with code `stateMachine` when that cannot be written; nothing has changed then.
     public func remove(_ group: GroupID) throws(ReplicationError) {
-        guard failure == nil, let log = lost[group]?.log ?? index[group]?.log else { return }
+        guard failure == nil, let log = lost.log(of: group) ?? index[group]?.log else { return }
         let folders = ReplicaFolders(in: directory, fileSystem)
         do throws(FileError) {
             if let core = index[group]?.core {
                 let former = FormerReplica(term: core.term, vote: core.status.vote, last: core.votingPosition)
                 try former.write(group, in: directory, fileSystem)
             }
-            if lost[group] != nil { try folders.noteRejoin(of: group) }
+            if lost.log(of: group) != nil { try folders.noteRejoin(of: group) }
             try folders.noteLeaving(group)
         } catch {
             throw ReplicationError(.stateMachine, group: group, "what it promised cannot be noted: \(error)")
         }
-        lost[group] = nil
+        lost.remove(group)
         refused[group] = nil
-        destroy(log)
+        logPipeline.destroy(log)
         guard let replica = index[group] else { return }
-        endSnapshots(of: replica)
-        abandonReads(of: replica, .unavailable)
-        if replica.role != .follower(leader: nil) {
-            replica.role = .follower(leader: nil)
-            replica.stateMachine.roleDidChange(replica.role)
-        }
+        windDown(replica)
         // Tickets of batches on their way find it stopped.
         replica.failure = ReplicationError(.unknownGroup, group: group, "the replica was removed")
         updateActivity(of: replica)
