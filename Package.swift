@@ -55,6 +55,7 @@ let package = Package(
         .systemLibrary(name: "COpenSSL", pkgConfig: "libcrypto", providers: [.apt(["libssl-dev"])]),
         .systemLibrary(name: "CX509", pkgConfig: "libcrypto", providers: [.apt(["libssl-dev"])]),
         .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
+        .systemLibrary(name: "CZstd", pkgConfig: "libzstd", providers: [.apt(["libzstd-dev"])]),
         .systemLibrary(name: "CPCRE2", pkgConfig: "libpcre2-8", providers: [.apt(["libpcre2-dev"])]),
         .systemLibrary(name: "CMalloc"),
         .systemLibrary(name: "CDirectIO"),
@@ -172,6 +173,10 @@ let package = Package(
         // The shells: sockets, clocks and threads.
         .target(name: "CairnCertificates", dependencies: ["CCryptoLifetime", "CX509"], swiftSettings: swiftSettings),
         .target(
+            name: "CairnExchange",
+            dependencies: ["CZlib", "CZstd", "CairnBSON", .product(name: "SystemPackage", package: "swift-system")],
+            swiftSettings: swiftSettings),
+        .target(
             name: "CairnNetwork",
             dependencies: [
                 "CairnBSON", "CairnBase", "CairnCertificates", "CairnProtocol", "CairnRouter", "CairnWire",
@@ -218,8 +223,9 @@ let package = Package(
             name: "cairn",
             dependencies: [
                 "CBuildInfo", "CairnBSON", "CairnBase", "CairnCertificates", "CairnClient", "CairnDatabase",
-                "CairnFiles", "CairnProtocol", "CairnRaft", "CairnReplication", "CairnRouter", "CairnServer",
-                "CairnWire",
+                "CairnExchange", "CairnFiles", "CairnProtocol", "CairnRaft", "CairnReplication", "CairnRouter",
+                "CairnServer", "CairnWire",
+                .product(name: "SystemPackage", package: "swift-system"),
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "Histogram", package: "hdrhistogram-swift"),
                 .product(name: "Logging", package: "swift-log"),
@@ -272,6 +278,9 @@ let package = Package(
             dependencies: [
                 "CairnBSON", "CairnQuery", "CairnTestSupport",
             ], swiftSettings: suiteSettings),
+        .testTarget(
+            name: "CairnExchangeTests", dependencies: ["CairnBSON", "CairnExchange", "CairnTestSupport"],
+            swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnSchedulingTests", dependencies: ["CairnScheduling", "CairnTestSupport"],
             swiftSettings: suiteSettings),
@@ -332,8 +341,8 @@ if Context.environment["CAIRN_FOR_FUZZING"] == "1" {
         .executableTarget(
             name: "fuzzer",
             dependencies: [
-                "CairnBSON", "CairnBase", "CairnDatabase", "CairnFiles", "CairnProtocol", "CairnQuery", "CairnRaft",
-                "CairnReplication", "CairnSecurity", "CairnSimulator", "CairnStorage", "CairnWire",
+                "CairnBSON", "CairnBase", "CairnDatabase", "CairnExchange", "CairnFiles", "CairnProtocol", "CairnQuery",
+                "CairnRaft", "CairnReplication", "CairnSecurity", "CairnSimulator", "CairnStorage", "CairnWire",
             ],
             path: "Tests/Fuzzer", swiftSettings: testSettings + [.unsafeFlags(["-parse-as-library"])]))
 }

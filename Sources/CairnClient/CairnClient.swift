@@ -46,12 +46,18 @@ public final class CairnClient: Sendable {
         try await connect(through: try ConnectionString(address))
     }
 
-    package static func connect(through hosts: ConnectionString) async throws(ClientError) -> CairnClient {
+    /// - Parameter asDriver: whether to send all commands to a node's router, at the hosts that are named before any
+    ///   other. That also works where the nodes' own addresses cannot be reached, as from outside their containers.
+    package static func connect(through hosts: ConnectionString, asDriver: Bool = false) async throws(ClientError)
+        -> CairnClient
+    {
         let eventLoops = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let eventLoop = eventLoops.next()
         do throws(ClientError) {
             let (layout, level, mayRoute) = try await ClusterDiscovery.entrance(hosts, on: eventLoop)
-            let core = RoutingCore(eventLoop: eventLoop, credentials: hosts.credentials, mayRoute: mayRoute)
+            let core = RoutingCore(
+                eventLoop: eventLoop, credentials: hosts.credentials, mayRoute: mayRoute && !asDriver,
+                entrances: asDriver ? hosts.addresses : [])
             await core.start(layout: layout, level: level)
             return CairnClient(core: core, eventLoops: eventLoops)
         } catch {
@@ -162,6 +168,8 @@ actor RoutingCore: LoopActor {
     /// Carries transactions, which are always a node's to carry through.
     nonisolated let routers: Relay
     nonisolated let sessions = SessionPool()
+    /// Addresses that the relay tries before those of the layout. With them it needs no news of the layout.
+    private let entrances: [String]
     private var isWatching = false
 
     private let clock: ClientClock
@@ -181,9 +189,12 @@ actor RoutingCore: LoopActor {
     /// Resumed when the last running command has ended.
     private var drained: CheckedContinuation<Void, Never>?
 
-    init(eventLoop: any EventLoop, credentials: Credentials?, mayRoute: Bool) {
+    init(eventLoop: any EventLoop, credentials: Credentials?, mayRoute: Bool, entrances: [String] = []) {
         self.credentials = credentials
-        routers = Relay(credentials: credentials, sessions: sessions, eventLoop: eventLoop)
+        self.entrances = entrances
+        routers = Relay(
+            credentials: credentials, sessions: sessions, eventLoop: eventLoop,
+            place: entrances.isEmpty ? .random(in: 0..<1_000) : 0)
         relay = mayRoute ? nil : routers
         self.eventLoop = eventLoop
         clock = ClientClock(eventLoop: eventLoop)
@@ -240,7 +251,7 @@ actor RoutingCore: LoopActor {
 
     /// Asks whether nodes have come or gone, unless that was asked a moment ago.
     private func poll() {
-        guard clock.nanoseconds >= nextPollAt else { return }
+        guard entrances.isEmpty, clock.nanoseconds >= nextPollAt else { return }
         nextPollAt = .max
         running += 1
         Task.immediate(executorPreference: tasks) {
@@ -279,7 +290,7 @@ actor RoutingCore: LoopActor {
         running += 1
         defer { ended() }
         if node != nil || relay != nil {
-            let nodes = (layout?.nodes ?? []).map(\.clientAddress)
+            let nodes = entrances + (layout?.nodes ?? []).map(\.clientAddress)
             return try await withTaskExecutorPreference(tasks) { () async throws(ClientError) in
                 try await routers.run(request, nodes: nodes, timeout: timeout, at: node)
             }

@@ -34,7 +34,7 @@ public struct ClientError: Error, Sendable, CustomStringConvertible {
     public var description: String { serverCode.map { "\(message) (\($0))" } ?? message }
 
     /// The error in a reply, if there is one: of the command, or the first of its statements.
-    static func inside(_ reply: Document) -> ClientError? {
+    package static func inside(_ reply: Document) -> ClientError? {
         if reply["ok"]?.numericDouble == 1 {
             guard case .array(let errors)? = reply["writeErrors"], case .document(let first)? = errors[0] else {
                 return nil

@@ -16,7 +16,7 @@ actor Relay {
 
     private let credentials: Credentials?
     private let sessions: SessionPool
-    private var place = Int.random(in: 0..<1_000)
+    private var place: Int
     /// A connection answers one command at a time.
     private var idle: [String: [WireConnection]] = [:]
     private var busy: [ObjectIdentifier: (connection: WireConnection, node: String, since: NIODeadline)] = [:]
@@ -24,7 +24,9 @@ actor Relay {
     private var cursors: [Int64: String] = [:]
     private var isClosed = false
 
-    init(credentials: Credentials?, sessions: SessionPool, eventLoop: any EventLoop) {
+    /// - Parameter place: which of the nodes is tried first.
+    init(credentials: Credentials?, sessions: SessionPool, eventLoop: any EventLoop, place: Int) {
+        self.place = place
         self.credentials = credentials
         self.sessions = sessions
         self.eventLoop = eventLoop

@@ -21,5 +21,6 @@ struct Cairn: AsyncParsableCommand {
         subcommands: [
             Serve.self, Route.self, Status.self, Bench.self, Inspect.self, Key.self, NodeCommand.self, Leader.self,
             ClusterCommand.self, Recover.self, UserCommand.self, CertificateCommand.self, Watch.self,
+            Find.self, Run.self, Import.self, Export.self,
         ])
 }

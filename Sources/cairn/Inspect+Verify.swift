@@ -7,50 +7,29 @@ extension Inspect {
     /// `cairn inspect --verify PATH`: checks everything there, shows on the standard error how far it is, and ends with a
     /// table of what was checked.
     func verify(in fileSystem: PosixFileSystem) throws {
-        let start = ContinuousClock.now
-        let isTerminal = isatty(STDERR_FILENO) == 1
-        let lines = ProgressLines(isTerminal: isTerminal)
+        var lines: ProgressLines?
         let summary: DataDirectoryVerifier.Summary
         do throws(FileError) {
             summary = try DataDirectoryVerifier(fileSystem: fileSystem).verify(path) { progress in
-                lines.show(progress, seconds: (ContinuousClock.now - start) / .seconds(1))
+                if lines == nil {
+                    lines = ProgressLines(total: progress.totalBytes)
+                    let files = InspectionText.count(progress.files, "file")
+                    lines?.note("checking \(files), \(InspectionText.size(progress.totalBytes))")
+                }
+                lines?.show(progress.doneBytes, about: progress.path)
             } damage: { damage in
-                lines.clear()
+                lines?.clear()
                 print("DAMAGE \(damage)")
             }
         } catch {
-            lines.clear()
+            lines?.clear()
             print("cairn inspect: \(error)")
             throw ExitCode(2)
         }
-        lines.clear()
+        lines?.clear()
         print(summary.text(limit: limit == 0 ? .max : limit))
         if !summary.damages.isEmpty { throw ExitCode(1) }
     }
-}
-
-/// Where the verification is, on the standard error.
-private final class ProgressLines {
-    private let isTerminal: Bool
-    private var display: ProgressDisplay?
-
-    init(isTerminal: Bool) { self.isTerminal = isTerminal }
-
-    func show(_ progress: DataDirectoryVerifier.Progress, seconds: Double) {
-        if display == nil {
-            display = ProgressDisplay(total: progress.totalBytes, isTerminal: isTerminal)
-            if !isTerminal {
-                write(
-                    "checking \(InspectionText.count(progress.files, "file")), "
-                        + "\(InspectionText.size(progress.totalBytes))\n")
-            }
-        }
-        if let text = display!.update(done: progress.doneBytes, about: progress.path, seconds: seconds) { write(text) }
-    }
-
-    func clear() { if let display { write(display.cleared) } }
-
-    private func write(_ text: String) { FileHandle.standardError.write(Data(text.utf8)) }
 }
 
 extension DataDirectoryVerifier.Summary {

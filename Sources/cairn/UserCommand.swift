@@ -1,6 +1,7 @@
 import ArgumentParser
 import CairnBSON
 import CairnClient
+import CairnExchange
 
 /// `cairn user`: who may log in.
 struct UserCommand: AsyncParsableCommand {
@@ -65,9 +66,7 @@ struct UserCommand: AsyncParsableCommand {
             func name(_ value: Value, _ kind: String) -> String {
                 let text = "\(value.asDocument?[kind]?.stringValue ?? "")@\(value.asDocument?["db"]?.stringValue ?? "")"
                 // A name must not steer the terminal.
-                return text.unicodeScalars.map {
-                    $0.properties.generalCategory == .control ? $0.escaped(asASCII: true) : "\($0)"
-                }.joined()
+                return text.printable
             }
             let users = try await cluster.ask(["usersInfo": ["forAllDBs": true]])["users"]?.asArray ?? []
             for user in users {

@@ -30,8 +30,7 @@ struct Watch: AsyncParsableCommand {
     @Flag(help: "Tell of new collections, indexes and options too.")
     var expanded = false
 
-    @Flag(help: "Write canonical extended JSON, which keeps the type of each number.")
-    var canonical = false
+    @OptionGroup var json: JSONOption
 
     func run() async throws {
         let options = ChangeOptions(
@@ -44,7 +43,7 @@ struct Watch: AsyncParsableCommand {
             let changes = try await changes(of: client, after: token, options).opened()
             if token == nil, let start = changes.token { note("watching \(namespace) after \(start)") }
             for try await change in changes {
-                let line = ExtendedJSON.string(from: change.event, format: canonical ? .canonical : .relaxed)
+                let line = ExtendedJSON.string(from: change.event, format: json.format)
                 // Unbuffered: whoever reads the pipe waits for it. When nobody does any more, the work is done.
                 guard (try? FileHandle.standardOutput.write(contentsOf: Data((line + "\n").utf8))) != nil else {
                     guard errno == EPIPE else { throw ClientError(.closed, "the output cannot be written") }

@@ -13,9 +13,11 @@ import Testing
         }
         #expect(
             lines == [
-                "20 %, 200 MiB of 1000 MiB, 2 s\n", "40 %, 400 MiB of 1000 MiB, 4 s\n",
-                "60 %, 600 MiB of 1000 MiB, 6 s\n", "80 %, 800 MiB of 1000 MiB, 8 s\n",
-                "100 %, 1000 MiB of 1000 MiB, 10 s\n",
+                "20 %, 200 MiB of 1000 MiB, 100 MiB/s, 8 s left\n",
+                "40 %, 400 MiB of 1000 MiB, 100 MiB/s, 6 s left\n",
+                "60 %, 600 MiB of 1000 MiB, 100 MiB/s, 4 s left\n",
+                "80 %, 800 MiB of 1000 MiB, 100 MiB/s, 2 s left\n",
+                "100 %, 1000 MiB of 1000 MiB, 100 MiB/s\n",
             ])
         #expect(display.cleared == "")
     }
@@ -32,9 +34,22 @@ import Testing
         #expect(display.update(done: 0, about: "a", seconds: 0.05) == nil)
         #expect(
             display.update(done: 1 << 30, about: "data/raft/segment-0000000001", seconds: 3)
-                == "\r\u{1B}[K[######..................]  25 %  1.0 GiB of 4.0 GiB  data/raft/segment-0000000001")
+                == "\r\u{1B}[K[####............] 25 %  1.0 GiB of 4.0 GiB  341 MiB/s  9 s left  nt-0000000001")
         #expect(display.update(done: 5 << 30, about: "a", seconds: 4)?.contains("] 100 %  4.0 GiB of 4.0 GiB") == true)
         #expect(display.cleared == "\r\u{1B}[K")
+    }
+
+    @Test func theRateOfResumedWorkLeavesOutWhatWasDoneBefore() {
+        var display = ProgressDisplay(total: 1_000_000, unit: .documents, isTerminal: false)
+        display.resume(at: 500_000, seconds: 1)
+        #expect(
+            display.update(done: 510_000, about: "", seconds: 11) == "51 %, 510000 of 1000000, 1000/s, 8 min left\n")
+    }
+
+    @Test func workOfUnknownSizeHasARateAndNoEnd() {
+        var display = ProgressDisplay(total: nil, isTerminal: false)
+        #expect(display.update(done: 10 << 20, about: "", seconds: 10) == nil)
+        #expect(display.update(done: 30 << 20, about: "", seconds: 30) == "30.0 MiB, 1.0 MiB/s\n")
     }
 
     @Test func sizesReadAsPeopleWriteThem() {

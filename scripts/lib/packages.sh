@@ -1,11 +1,13 @@
 # Sourced by the scripts: what Debian packages they need, and how they get there.
 
-# install_packages build|test|demo|compare|faults|bench-NAME: makes sure that the Debian packages for that
+# install_packages build|test|package|demo|compare|faults|bench-NAME: makes sure that the Debian packages for that
 # purpose are installed. Where it may not install them it prints the one command that does, and fails.
 install_packages() {
-    local wanted=(libpcre2-dev libsnappy-dev libssl-dev zlib1g-dev) missing=() package
+    local wanted=(libpcre2-dev libsnappy-dev libssl-dev libzstd-dev zlib1g-dev) missing=() package
     case $1 in
     test) wanted+=(python3 python3-venv faketime gcc iproute2 openssl) ;;
+    package) wanted+=(binutils dpkg-dev patchelf) ;;
+    install) wanted+=(lintian mmdebstrap systemd) ;;
     suites) wanted+=(iproute2) ;;
     drivers)
         wanted+=(libmongoc-dev pkg-config golang-mongodb-mongo-driver-dev golang-go libmongodb-java default-jdk-headless)
@@ -17,6 +19,7 @@ install_packages() {
     bench-documents) wanted+=(python3 python3-venv postgresql) ;;
     bench-transactions) wanted+=(python3 postgresql etcd-server nghttp2-client) ;;
     bench-instructions) wanted+=(python3 python3-venv binutils valgrind) ;;
+    bench-import) wanted+=(python3 python3-venv time) ;;
     bench-storage) wanted+=(python3 rocksdb-tools) ;;
     bench-mongodb) wanted+=(python3 python3-venv gcc pkg-config libmongoc-dev) ;;
     bench-groups | bench-growth | bench-background | bench-security | bench-streams) wanted+=(python3 python3-venv) ;;

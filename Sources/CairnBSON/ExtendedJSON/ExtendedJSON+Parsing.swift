@@ -22,8 +22,16 @@ extension ExtendedJSON {
         return try value(checked: Array(utf8))
     }
 
-    private static func value(checked utf8: [UInt8]) throws(BSONError) -> Value {
-        var parser = Parser(text: utf8)
+    /// Reads any value of a file from bytes that are known to be UTF-8.
+    ///
+    /// Files may also be of the format's first version, which has `{"$date": 1}` and `{"$regex": "a", "$options": ""}`.
+    /// In a command the latter is an operator.
+    package static func value(ofEitherVersion utf8: ArraySlice<UInt8>) throws(BSONError) -> Value {
+        try value(checked: Array(utf8), readsFirstVersion: true)
+    }
+
+    private static func value(checked utf8: [UInt8], readsFirstVersion: Bool = false) throws(BSONError) -> Value {
+        var parser = Parser(text: utf8, readsFirstVersion: readsFirstVersion)
         let value = try parser.parseValue(depth: 0).value
         try parser.expectEnd()
         return value
@@ -32,9 +40,8 @@ extension ExtendedJSON {
     /// A recursive descent over RFC 8259, with wrappers turned into values once their object is complete.
     struct Parser {
         let text: [UInt8]
+        let readsFirstVersion: Bool
         var position = 0
-
-        init(text: [UInt8]) { self.text = text }
 
         /// A value, and whether a wrapper object spelled it: `{"$date": 1}` is no date, `{"$date": {"$numberLong": "1"}}`
         /// is one.
@@ -173,6 +180,11 @@ extension ExtendedJSON {
                 }
                 try skipDigits(from: start)
             }
+            // Eighteen digits cannot overflow.
+            if isWhole, position - firstDigit <= 18 {
+                let magnitude = text[firstDigit..<position].reduce(Int64(0)) { $0 * 10 + Int64($1 - 0x30) }
+                return Value(firstDigit > start ? -magnitude : magnitude)
+            }
             let digits = String(decoding: text[start..<position], as: UTF8.self)
             if isWhole, let value = Int64(digits) { return Value(value) }
             guard let value = Double(digits), value.isFinite else {
@@ -190,7 +202,13 @@ extension ExtendedJSON {
         private mutating func parseString() throws(BSONError) -> BSONString {
             let start = position
             try expect("\"")
-            var utf8: [UInt8] = []
+            let first = position
+            while position < text.count, text[position] >= 0x20, text[position] != UInt8(ascii: "\\") {
+                position += 1
+                // Most strings have no escape, and need no copy.
+                if text[position - 1] == UInt8(ascii: "\"") { return BSONString(utf8: text[first..<position - 1]) }
+            }
+            var utf8 = Array(text[first..<position])
             while position < text.count {
                 let byte = text[position]
                 position += 1

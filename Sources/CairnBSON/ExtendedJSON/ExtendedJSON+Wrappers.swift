@@ -12,7 +12,7 @@ extension ExtendedJSON.Parser {
         for member in members where member.name.utf8.first == UInt8(ascii: "$") {
             if Self.wrappers.contains(member.name.string), wrapper == nil || member.name == "$code" { wrapper = member }
         }
-        guard let wrapper else { return nil }
+        guard let wrapper else { return readsFirstVersion ? legacyRegularExpression(members) : nil }
         let name = wrapper.name.string
         let value = wrapper.content.value
         if name == "$code" {
@@ -38,7 +38,8 @@ extension ExtendedJSON.Parser {
         case ("$regularExpression", .document(let content)): return Self.regularExpression(content)
         case ("$dbPointer", .document(let content)): return Self.dbPointer(content)
         case ("$date", .string(let text)): return ISO8601.milliseconds(text.string).map(Value.date(milliseconds:))
-        case ("$date", .int64(let value)) where isWrapped: return .date(milliseconds: value)
+        case ("$date", .int64(let value)) where isWrapped || readsFirstVersion: return .date(milliseconds: value)
+        case ("$date", .int32(let value)) where readsFirstVersion: return .date(milliseconds: Int64(value))
         case ("$minKey", .int32(1)): return .minKey
         case ("$maxKey", .int32(1)): return .maxKey
         case ("$undefined", .bool(true)): return .undefined
@@ -75,6 +76,13 @@ extension ExtendedJSON.Parser {
         }
         guard let data, let subtype else { return nil }
         return .binary(Binary(data, subtype: .init(rawValue: subtype)))
+    }
+
+    private func legacyRegularExpression(_ members: [Member]) -> Value? {
+        guard members.count == 2, let pattern = members.first(where: { $0.name == "$regex" }),
+            let options = members.first(where: { $0.name == "$options" })
+        else { return nil }
+        return Self.regularExpression(["pattern": pattern.content.value, "options": options.content.value])
     }
 
     private static func double(_ text: String) -> Double? {

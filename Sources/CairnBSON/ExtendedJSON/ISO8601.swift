@@ -1,10 +1,12 @@
 /// Dates as Extended JSON writes them: `2012-12-24T12:15:30.501Z`, in the proleptic Gregorian calendar.
-enum ISO8601 {
-    /// The text for the years 1970 to 9999, which the relaxed format writes out; nil for others.
-    static func string(milliseconds: Int64) -> String? {
+package enum ISO8601 {
+    /// The text for the years up to 9999; nil for others. The relaxed format writes out those from 1970 on.
+    package static func string(milliseconds: Int64, fromYear year: Int = 1970) -> String? {
+        let firstDay = CivilDate.days(year: year, month: 1, day: 1)
         // 253,402,300,800,000 is the start of the year 10000.
-        guard milliseconds >= 0, milliseconds < 253_402_300_800_000 else { return nil }
-        let (days, rest) = Int(milliseconds).quotientAndRemainder(dividingBy: 86_400_000)
+        guard milliseconds >= firstDay * 86_400_000, milliseconds < 253_402_300_800_000 else { return nil }
+        let (later, rest) = (Int(milliseconds) - firstDay * 86_400_000).quotientAndRemainder(dividingBy: 86_400_000)
+        let days = firstDay + later
         let date = CivilDate(days: days)
         let second = rest / 1000
         var text = "\(padded(date.year, 4))-\(padded(date.month, 2))-\(padded(date.day, 2))"

@@ -6,6 +6,7 @@ import CairnSecurity
 /// Any of them will do: the client asks the first that answers for all the nodes there are.
 public struct ConnectionString: Hashable, Sendable {
     public var hosts: [(host: String, port: Int)] { parsed.map { ($0.host, $0.port) } }
+    var addresses: [String] { parsed.map(\.description) }
     /// The database of the path, if one is named.
     public var database: String?
     /// Nil for connections in the clear without a user.

@@ -67,6 +67,21 @@ public enum ClusterDiscovery {
         throw failure
     }
 
+    /// A connection to the first host that takes one, logged in as the address says.
+    package static func connect(
+        to address: ConnectionString, on eventLoop: any EventLoop
+    ) async throws(ClientError) -> WireConnection {
+        var reasons: [String] = []
+        for (host, port) in address.hosts {
+            do throws(ClientError) {
+                return try await WireConnection.open(host: host, port: port, as: address.credentials, on: eventLoop)
+            } catch  where error.code == .unreachable {
+                reasons.append(error.message)
+            }
+        }
+        throw ClientError(.unreachable, "no node answered: \(reasons.joined(separator: "; "))")
+    }
+
     /// Sends one command to the first host that answers.
     ///
     /// - Parameter timeout: how long a host may take before the next one is asked; nil, which is for commands that must not

@@ -3,43 +3,64 @@
 ///
 /// It decides only what to write. The caller knows the time and writes it.
 public struct ProgressDisplay: Sendable {
-    private let total: UInt64
+    public enum Unit: Sendable { case bytes, documents }
+
+    private let total: UInt64?
+    private let unit: Unit
     private let isTerminal: Bool
+    private var start: (done: UInt64, seconds: Double) = (0, 0)
     private var nextTenth: UInt64 = 1
     private var lastSeconds = 0.0
-    private static let barColumns: UInt64 = 24
+    private static let barColumns = 16
 
-    /// - Parameter total: The bytes that all of the work is.
-    public init(total: UInt64, isTerminal: Bool) {
-        self.total = max(1, total)
+    /// - Parameter total: what all of the work is; nil where that is not known, as for a pipe.
+    public init(total: UInt64?, unit: Unit = .bytes, isTerminal: Bool) {
+        self.total = total.map { max(1, $0) }
+        self.unit = unit
         self.isTerminal = isTerminal
     }
 
-    /// What to write when `done` bytes are behind, `seconds` after the start; nil when there is nothing new to say.
+    /// Measures the rate from here on, for work that goes on where an earlier run has stopped.
+    public mutating func resume(at done: UInt64, seconds: Double) { start = (done, seconds) }
+
+    /// What to write when `done` is behind, `seconds` after the start; nil when there is nothing new to say.
     ///
-    /// On a terminal at most ten times a second; elsewhere with every tenth of the work, but at most every other second, so
-    /// that short work says nothing.
+    /// On a terminal at most ten times a second. Elsewhere with every tenth of the work, but at most every other second,
+    /// so that short work says nothing; and at least twice a minute.
     public mutating func update(done: UInt64, about name: String, seconds: Double) -> String? {
-        let done = min(done, total)
-        let amount = "\(InspectionText.size(done)) of \(InspectionText.size(total))"
-        let percent = Int(Double(done) * 100 / Double(total))
-        guard isTerminal else {
-            guard Double(done) * 10 >= Double(nextTenth) * Double(total), seconds - lastSeconds >= 2 else { return nil }
-            nextTenth = UInt64(Double(done) * 10 / Double(total)) + 1
-            lastSeconds = seconds
-            return "\(percent) %, \(amount), \(Int(seconds)) s\n"
-        }
-        guard seconds - lastSeconds >= 0.1 else { return nil }
+        let done = min(done, total ?? .max)
+        let fraction = total.map { Double(done) / Double($0) }
+        let isDue = fraction.map { $0 * 10 >= Double(nextTenth) } ?? false
+        guard seconds - lastSeconds >= (isTerminal ? 0.1 : isDue ? 2 : 30) else { return nil }
         lastSeconds = seconds
-        let filled = Int(Double(done) * Double(Self.barColumns) / Double(total))
+        let rate = Double(done - min(done, start.done)) / max(seconds - start.seconds, 0.001)
+        var facts = [amount(done) + (total.map { " of \(amount($0))" } ?? ""), "\(amount(UInt64(rate)))/s"]
+        guard let total, let fraction else { return line(facts, about: name) }
+        nextTenth = UInt64(fraction * 10) + 1
+        if rate > 0, done < total { facts.append("\(Self.duration(Double(total - done) / rate)) left") }
+        let filled = Int(fraction * Double(Self.barColumns))
         let bar =
-            String(repeating: "#", count: filled) + String(repeating: ".", count: Int(Self.barColumns) - filled)
-        let padding = String(repeating: " ", count: percent < 10 ? 2 : percent < 100 ? 1 : 0)
-        return Self.erased + "[\(bar)] \(padding)\(percent) %  \(amount)  \(name.suffix(36))"
+            "[\(String(repeating: "#", count: filled))\(String(repeating: ".", count: Self.barColumns - filled))] "
+        return line(["\(isTerminal ? bar : "")\(Int(fraction * 100)) %"] + facts, about: name)
     }
 
     /// What to write before other text comes, and at the end.
     public var cleared: String { isTerminal ? Self.erased : "" }
 
     private static let erased = "\r\u{1B}[K"
+    /// A line that wraps could not be erased.
+    private static let columnsMax = 79
+
+    private func line(_ facts: [String], about name: String) -> String {
+        guard isTerminal else { return facts.joined(separator: ", ") + "\n" }
+        let text = facts.joined(separator: "  ") + "  "
+        return Self.erased + text + name.suffix(max(0, Self.columnsMax - text.count))
+    }
+
+    private func amount(_ count: UInt64) -> String { unit == .bytes ? InspectionText.size(count) : "\(count)" }
+
+    private static func duration(_ seconds: Double) -> String {
+        let whole = Int(min(seconds, 1e9).rounded(.up))
+        return whole < 120 ? "\(whole) s" : whole < 7_200 ? "\(whole / 60) min" : "\(whole / 3_600) h"
+    }
 }

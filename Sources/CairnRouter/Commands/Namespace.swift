@@ -30,7 +30,7 @@ public struct Namespace: Hashable, Sendable, CustomStringConvertible {
     init(_ descriptor: CollectionDescriptor) { self.init(trusted: descriptor.database, descriptor.name) }
 
     /// Splits a full name at its first dot.
-    init(parsing fullName: String) throws(QueryError) {
+    package init(parsing fullName: String) throws(QueryError) {
         let names = fullName.splitAtDots(maxSplits: 1)
         guard names.count == 2 else {
             throw QueryError(.invalidNamespace, "Invalid namespace specified '\(fullName)'")
