@@ -491,12 +491,9 @@ def test_E24_a_node_takes_the_range_of_a_key_and_nothing_beside_it(name, tmp_pat
     } == wanted
 
 
-def test_a_node_takes_the_file_of_deploying(tmp_path):
-    (file,) = [
-        block.code for block in blocks_of("Deploying") if block.language == "yaml"
-    ]
-    (tmp_path / "cluster.yaml").write_text(file)
-    assert is_accepted(tmp_path, "--config", tmp_path / "cluster.yaml", "--node", 1)
+@pytest.mark.parametrize("file", ["three-machines/cluster.yaml", "package/cairn.yaml"])
+def test_a_node_takes_the_files_of_deploying_and_installing(file, tmp_path):
+    assert is_accepted(tmp_path, "--config", ROOT / "cluster-configs" / file, "--node", 1)
 
 
 def test_a_folder_refuses_other_values_of_the_keys_that_cannot_change_and_takes_those_of_the_rest(
