@@ -18,6 +18,10 @@ import Testing
         #expect(try read(file, pieceBytes: pieceBytes) == [#"{"a":"}\""}"#, #"{"b":[1,{}]}"#])
     }
 
+    @Test func anElementAtTheStartOfALineIsNoDocumentOfItsOwn() throws {
+        #expect(try read("{\"a\":[1,\n{\"b\":2}\n]}") == [#"{"a":[1,{"b":2}]}"#])
+    }
+
     @Test func bothVersionsOfExtendedJSONAreRead() throws {
         let first = #"{"d":{"$date":86400000},"r":{"$regex":"^a","$options":"mi"},"b":{"$binary":"AQ==","$type":"80"}}"#
         let second =

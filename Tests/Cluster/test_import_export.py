@@ -20,7 +20,7 @@ import bson
 import pytest
 from bson import Binary, Decimal128, Int64, ObjectId, Regex, Timestamp
 from closed import Closed, running
-from conftest import ROOT
+from conftest import ROOT, raw_command
 from timing import in_time
 
 CAIRN = str(pathlib.Path(os.environ.get("CAIRN_BINARY", ROOT / ".build/release/cairn")).absolute())
@@ -63,6 +63,17 @@ class Shell:
                 shown += piece
         return shown.decode().splitlines()
 
+    @contextlib.contextmanager
+    def slowed(self, command, but_first):
+        """The node waits before each such command, so that a test can interrupt what would be over too soon."""
+        data = {"failCommands": [command], "blockConnection": True, "blockTimeMS": 5_000}
+        switch = {"configureFailPoint": "failCommand", "$db": "admin"}
+        assert raw_command(self.address, {**switch, "mode": {"skip": but_first}, "data": data})["ok"]
+        try:
+            yield
+        finally:
+            raw_command(self.address, {**switch, "mode": "off"})
+
     @property
     def checkpoints(self):
         return list(self.folder.glob("state/cairn/*.bson"))
@@ -85,7 +96,7 @@ def write_rows(path, first=0):
 
 
 def interrupt_import(shell, db):
-    with shell.started("import", "rows.csv", "--to", db.c.full_name):
+    with shell.slowed("insert", but_first=3), shell.started("import", "rows.csv", "--to", db.c.full_name):
         wait_until("a second batch", lambda: db.c.estimated_document_count() > 20_000)
     assert db.c.count_documents({}) < ROWS
 
@@ -226,7 +237,7 @@ def test_an_export_that_fails_leaves_the_former_file(shell, db):
 def test_an_export_that_is_killed_goes_on_through_ids_of_all_types(shell, db, name):
     ids = [*range(ROWS), "text", ObjectId()]
     db.c.insert_many({"_id": key, "n": n} for n, key in enumerate(ids))
-    with shell.started("export", db.c.full_name, "--to", name):
+    with shell.slowed("getMore", but_first=1), shell.started("export", db.c.full_name, "--to", name):
         wait_until("a checkpoint", lambda: shell.checkpoints)
     assert not (shell.folder / name).exists()
     assert "going on behind" in shell.run("export", db.c.full_name, "--to", name).stderr
@@ -234,6 +245,21 @@ def test_an_export_that_is_killed_goes_on_through_ids_of_all_types(shell, db, na
     rows = json.loads(gzip.decompress(stored)) if name.endswith("gz") else csv.DictReader(io.StringIO(stored.decode()))
     assert [int(row["n"]) for row in rows] == list(range(len(ids)))
     assert (shell.checkpoints, list(shell.folder.glob("*.partial"))) == ([], [])
+
+
+def test_an_export_does_not_go_on_in_a_file_that_another_has_written_since(shell, db):
+    db.c.insert_many({"_id": n} for n in range(ROWS))
+    partial = shell.folder / "out.jsonl.partial"
+    with shell.slowed("getMore", but_first=0), shell.started("export", db.c.full_name, "--to", "out.jsonl"):
+        wait_until("a checkpoint", lambda: shell.checkpoints)
+    written = partial.stat().st_size
+    with (
+        shell.slowed("getMore", but_first=1),
+        shell.started("export", db.c.full_name, "--to", "out.jsonl", "--canonical"),
+    ):
+        wait_until("a longer file", lambda: partial.stat().st_size > written)
+    shell.run("export", db.c.full_name, "--to", "out.jsonl")
+    assert (shell.folder / "out.jsonl").read_text() == "".join(f'{{"_id":{n}}}\n' for n in range(ROWS))
 
 
 def test_an_export_is_of_one_moment(shell, db):

@@ -53,7 +53,7 @@ package struct JSONReader: RecordReader {
         buffer.lookAhead(1 << 20)
         let lines = buffer.unconsumed.lazy.split(maxSplits: 1, whereSeparator: ASCII.isLineEnd)
         guard lines.count == 2, let last = lines[0].last(where: { !ASCII.isWhitespace($0) }) else { return false }
-        return !"{[:".utf8.contains(last) && lines[1].first { !ASCII.isWhitespace($0) } == UInt8(ascii: "{")
+        return !"{[:,".utf8.contains(last) && lines[1].first { !ASCII.isWhitespace($0) } == UInt8(ascii: "{")
     }
 
     private mutating func readRecord() throws(ExchangeError) -> Record {

@@ -6,6 +6,8 @@ import CairnBSON
 /// interrupted export goes on behind that, at a snapshot of its own.
 struct Download {
     private struct Position: Codable {
+        /// What is exported, and how.
+        let work: Document
         let output: ExportOutput.Position
         /// A document with the last `_id` that was written.
         let last: Document
@@ -43,14 +45,12 @@ struct Download {
     func write(to output: ExportOutput, variant: String, finish: () throws -> Void) async throws -> Int {
         let progress = ProgressLines(total: total, unit: .documents)
         var command = try query.command.appending("readConcern", ["level": "snapshot"]).appending("batchSize", 20_000)
-        var checkpoint: Checkpoint?
-        if let uuid, let path = output.partialPath {
-            command.append("sort", ["_id": 1])
-            let identity = command.appending("uuid", uuid).appending("to", Value(path)).appending("as", Value(variant))
-            checkpoint = Checkpoint(identity: identity, progress: progress)
-        }
+        if uuid != nil, output.partialPath != nil { command.append("sort", ["_id": 1]) }
+        let work = command.appending("uuid", uuid ?? .null).appending("as", Value(variant))
+        // There is one for each file, so any other export into that file voids it.
+        let checkpoint = output.partialPath.map { Checkpoint(identity: ["export": Value($0)], progress: progress) }
         var earlier = try restarts ? nil : checkpoint?.read().map { try BSONDecoder().decode(Position.self, from: $0) }
-        if let position = earlier?.output, !output.reaches(position) { earlier = nil }
+        if let noted = earlier, uuid == nil || noted.work != work || !output.reaches(noted.output) { earlier = nil }
         if let earlier, let id = earlier.last["_id"] {
             // `$gt` of a filter would pass only the `_id`s of that one's type.
             let later: Value = ["$expr": ["$gt": ["$_id", ["$literal": id]]]]
@@ -65,14 +65,15 @@ struct Download {
             try await session.drain(cursorIn: try await session.run(command, in: query.name.database)) { batch in
                 try output.append(batch)
                 progress.show(UInt64(output.position.documents), about: "documents")
-                guard let checkpoint, let last = batch.last else { return }
+                guard uuid != nil, let checkpoint, let last = batch.last else { return }
                 try output.synchronize()
                 checkpoint.write(
-                    try BSONEncoder().encode(Position(output: output.position, last: last.keeping(["_id"]))))
+                    try BSONEncoder().encode(Position(work: work, output: output.position, last: last.keeping(["_id"])))
+                )
             }
         } catch {
             progress.clear()
-            if checkpoint == nil || output.position.documents == 0 {
+            if uuid == nil || checkpoint == nil || output.position.documents == 0 {
                 output.discard()
             } else {
                 progress.note("\(output.position.documents) documents are written; the same command goes on from there")

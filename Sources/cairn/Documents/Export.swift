@@ -55,7 +55,9 @@ struct Export: AsyncParsableCommand {
                     fields?.split(separator: ",").map { $0.trimmingCharacters(in: .whitespaces) } ?? [])
                 let encoder = DocumentEncoder(format: format, json: json.format, columns: columns)
                 let output = try ExportOutput(path: to, encoder: encoder, compression: compression)
-                return try await download.write(to: output, variant: "\(format) \(json.format) \(fields ?? "")") {
+                return try await download.write(
+                    to: output, variant: "\(format) \(json.format) \(compression?.rawValue ?? "") \(fields ?? "")"
+                ) {
                     try output.finish()
                 }
             }
