@@ -181,6 +181,17 @@ def test_a_container_is_closed_and_is_set_up_once(network):
     assert list(machine.path("/tmp").glob("tmp.*")) == []
 
 
+def test_a_container_takes_passwords_without_tls_only_when_it_is_told_to(network):
+    machine = container(network, "mongo", [])
+    machine.write("/password", PASSWORD)
+    environment = {"MONGO_INITDB_ROOT_USERNAME": "root", "MONGO_INITDB_ROOT_PASSWORD": PASSWORD}
+    environment["CAIRN_SECURITY_TLS"] = "off"
+    assert "CAIRN_SECURITY_OPEN" in machine.run("entrypoint serve", status=1, **environment).stdout
+    wait_until_healthy(machine, machine.start("entrypoint", "serve", **environment, CAIRN_SECURITY_OPEN="true"))
+    machine.run("cairn run admin listDatabases 'mongodb://root@mongo/?passwordFile=/password'")
+    assert "requires a user" in machine.run("cairn run admin listDatabases mongo", status=1).stdout
+
+
 def test_the_compose_file_makes_a_closed_cluster_of_three(network):
     services = yaml.safe_load((CONTAINER / "compose.yaml").read_text())["services"]
     issuer = services.pop("certificates")
