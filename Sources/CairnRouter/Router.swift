@@ -71,7 +71,7 @@ public final class Router {
             catalog: catalog, cursors: cursors, reader: reader, pipelines: pipelines, reports: reports,
             streams: streams, writes: writes, lets: lets)
         definitions = Definitions(catalog: catalog, reports: reports)
-        listings = Listings(catalog: catalog, cursors: cursors, reports: reports)
+        listings = Listings(catalog: catalog, cursors: cursors, reports: reports, virtual: virtual)
         copier = Copier(
             catalog: catalog, reader: reader, pipelines: pipelines, writes: writes, builds: IndexBuildTable())
         indexes = Indexes(catalog: catalog, copier: copier)

@@ -133,6 +133,7 @@ IN_ADMIN = {
     "bulkWrite that upserts": bulk({**BULK_CHANGE, "upsert": True}),
     "bulkWrite that deletes": bulk({"delete": 0, "filter": {"_id": 0}}),
     "bulkWrite elsewhere": bulk({"insert": 0, "document": {}}, "other.c"),
+    "_mergeAuthzCollections": {"_mergeAuthzCollections": 1, "tempUsersCollection": "admin.tempusers", "db": "none"},
     "renameCollection": {"renameCollection": "shop.absent", "to": "shop.f"},
     "renameCollection over another": {"renameCollection": "shop.absent", "to": "shop.f", "dropTarget": True},
     "renameCollection elsewhere": {"renameCollection": "shop.absent", "to": "other.f"},

@@ -41,6 +41,12 @@ package struct DirectoryStore: CatalogClient {
         }
     }
 
+    /// Whether no change was ever stored.
+    func isEmpty(_ context: CommandContext) async throws(QueryError) -> Bool {
+        let first = FindBody(filter: ["_id": 1], first: 1)
+        return try await store.ask(.find, CatalogCollections.directory, body: first.document, context).documents.isEmpty
+    }
+
     /// Stores a change as the next one of that directory.
     ///
     /// - Returns: false when somebody else has stored one first.

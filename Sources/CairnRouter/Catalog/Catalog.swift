@@ -123,9 +123,7 @@ final class Catalog: RouterPart {
         try namespace.checkWritable()
         while true {
             if let found = try await collection(namespace, fresh: fresh, context) { return found }
-            if namespace.collection.isBelow("system"), namespace.collection != "system.js" {
-                throw QueryError(.invalidNamespace, "Invalid system namespace: \(namespace)")
-            }
+            try namespace.checkCreatable()
             if let made = try await createCollection(namespace, context) {
                 ImplicitCollections.note(namespace)
                 return made

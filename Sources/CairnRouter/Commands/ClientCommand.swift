@@ -16,6 +16,8 @@ public struct ClientCommand: Sendable {
     public var session: SessionStamp?
     /// The documents of an insert that cannot be read, by their places, in which empty ones stand.
     public var unreadable: [Int: QueryError] = [:]
+    /// True if the reply goes into a dump, which MongoDB has to be able to restore.
+    package var isForDump = false
     /// The stamp of an earlier try whose client numbered nothing; see ``FastPathOutcome/startOver(_:)``.
     var routersStamp: SessionStamp?
     /// When to give up, by ``Scheduler/nanoseconds``; nil means the router's usual time from now.

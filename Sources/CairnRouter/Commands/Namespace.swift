@@ -65,6 +65,12 @@ public struct Namespace: Hashable, Sendable, CustomStringConvertible {
         }
     }
 
+    /// Of the names that begin with `system.`, a client may make only that of stored scripts.
+    func checkCreatable(asView isView: Bool = false) throws(QueryError) {
+        guard collection.isBelow("system"), isView || collection != "system.js" else { return }
+        throw QueryError(.invalidNamespace, "Invalid system namespace: \(self)")
+    }
+
     /// By their bytes, as the catalog and privileges tell names apart. Strings would take `é` for `e` with an accent.
     public static func == (left: Namespace, right: Namespace) -> Bool {
         left.collection.utf8.elementsEqual(right.collection.utf8)

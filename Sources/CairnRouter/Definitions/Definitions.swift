@@ -19,9 +19,7 @@ struct Definitions: CatalogClient {
     func create(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try command.namespace()
         try namespace.checkWritable()
-        if namespace.collection.isBelow("system") {
-            throw QueryError(.invalidNamespace, "Invalid system namespace: \(namespace)")
-        }
+        try namespace.checkCreatable(asView: command.body["viewOn"] != nil)
         if command.body["viewOn"] != nil { return try await createView(namespace, command) }
         let options = try await work.offloadIfLong(reading: command.body.byteCount, command.context) {
             () throws(QueryError) in
@@ -51,6 +49,7 @@ struct Definitions: CatalogClient {
             return ["nIndexesWas": 1, "ns": .text(namespace.description), "ok": 1.0]
         }
         try namespace.checkWritable()
+        try VirtualCollections.refuseWrite(to: namespace)
         guard let dropped = try await catalog.dropCollection(namespace, command.context) else { return Reply.done }
         if dropped.isView { return ["ns": .text(namespace.description), "ok": 1.0] }
         return [

@@ -7,6 +7,9 @@ package struct Listings: CatalogClient {
     let catalog: Catalog
     let cursors: Cursors
     let reports: Reports
+    let virtual: VirtualCollections
+
+    private static let idIndex: Document = ["v": 2, "key": ["_id": 1], "name": "_id_"]
 
     /// The full names of all collections and views.
     package func collectionNames(patience: UInt64) async throws(QueryError) -> Set<String> {
@@ -21,7 +24,10 @@ package struct Listings: CatalogClient {
     func listIndexes(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try command.namespace()
         guard let descriptor = try await catalog.collection(namespace, fresh: true, command.context) else {
-            throw .noCollection(namespace)
+            guard try await virtual.directoryCollections(for: command).contains(namespace.collection) else {
+                throw .noCollection(namespace)
+            }
+            return try await cursors.reply(listing: [Self.idIndex], namespace: namespace.description, to: command)
         }
         let documents = [descriptor.idIndex] + descriptor.clientIndexes.map(\.specification)
         return try await cursors.reply(listing: documents, namespace: namespace.description, to: command)
@@ -37,10 +43,17 @@ package struct Listings: CatalogClient {
         let database = BSONString(command.database)
         let limit = command.account.flatMap { $0.rights.allow([.listCollections], on: database) ? nil : $0.rights }
         let bytes = entries.reduce(0) { $0 + $1.descriptor.options.byteCount }
+        let ofDirectory = try await virtual.directoryCollections(for: command).map { name -> Document in
+            [
+                "name": .text(name), "type": "collection", "options": [:], "info": ["readOnly": true],
+                "idIndex": .document(Self.idIndex),
+            ]
+        }
+        let isForDump = command.isForDump
         let listed = try await work.offloadIfMany(entries.count, copying: bytes, command.context) {
-            guard let limit else { return Self.listing(of: entries) }
+            guard let limit else { return Self.listing(of: entries, isForDump: isForDump) + ofDirectory }
             let usable = entries.filter { limit.touch(database, BSONString($0.descriptor.name)) }
-            return Self.listing(of: usable).map(Self.nameAndType)
+            return (Self.listing(of: usable) + ofDirectory).map(Self.nameAndType)
         }
         let matched = try await work.matching(filter, among: listed, command.context)
         let documents =
@@ -67,14 +80,16 @@ package struct Listings: CatalogClient {
         ["name": listed["name"] ?? .null, "type": listed["type"] ?? .null]
     }
 
-    private static func listing(of entries: [CatalogEntry]) -> [Document] {
+    /// - Parameter isForDump: leaves out `placement`, the one option that MongoDB would refuse.
+    private static func listing(of entries: [CatalogEntry], isForDump: Bool = false) -> [Document] {
         var documents: [Document] = []
         for entry in entries.sorted(by: { $0.descriptor.name < $1.descriptor.name }) where entry.isClients {
             let descriptor = entry.descriptor
             let type: Value = descriptor.isView ? "view" : "collection"
             var whole: Document = [
                 "name": .text(descriptor.name), "type": type,
-                "options": .document(descriptor.options), "info": ["readOnly": true],
+                "options": .document(isForDump ? descriptor.options.removing("placement") : descriptor.options),
+                "info": ["readOnly": true],
             ]
             if !descriptor.isView {
                 whole.set("info", ["readOnly": false, "uuid": .binary(Binary(descriptor.uuid, subtype: .uuid))])

@@ -22,12 +22,28 @@ struct VirtualCollections: CatalogClient {
         guard let collection = specification.collection(of: command.body) else { return }
         let namespace = Namespace(trusted: command.database, collection)
         try refuseAbsent(namespace)
-        guard specification.effect == .writes else { return }
-        if collection == systemProfile { throw QueryError(.invalidNamespace, "cannot write to '\(namespace)'") }
+        if specification.effect == .writes { try refuseWrite(to: namespace) }
+    }
+
+    static func refuseWrite(to namespace: Namespace) throws(QueryError) {
+        if namespace.collection == systemProfile {
+            throw QueryError(.invalidNamespace, "cannot write to '\(namespace)'")
+        }
         if showsUsers(namespace) {
             throw QueryError(
                 .invalidNamespace,
                 "cannot write to '\(namespace)': use the commands for users and roles, such as dropUser and dropRole")
+        }
+    }
+
+    /// The collections of `admin` that have the directory, and that the caller may read. mongodump finds them in the
+    /// listing. A cluster that has never had a user or a role lists none.
+    func directoryCollections(for command: ClientCommand) async throws(QueryError) -> [String] {
+        guard command.database == "admin", try await !DirectoryStore(catalog: catalog).isEmpty(command.context) else {
+            return []
+        }
+        return ["system.roles", "system.users", "system.version"].filter {
+            command.account?.rights.allow([.find], on: "admin", BSONString($0)) ?? true
         }
     }
 

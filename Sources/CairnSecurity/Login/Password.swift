@@ -80,6 +80,12 @@ package struct StoredCredential: Hashable, Sendable {
 }
 
 extension StoredCredential {
+    /// Whether a login could ever succeed with it.
+    func isUsable(for mechanism: Mechanism) -> Bool {
+        Self.iterationsAllowed.contains(iterations) && !salt.isEmpty && storedKey.count == mechanism.byteCount
+            && serverKey.count == mechanism.byteCount
+    }
+
     init(_ keys: SaltedKeys) {
         self.init(
             salt: keys.salt, iterations: keys.iterations, storedKey: keys.mechanism.hash(keys.clientKey),

@@ -178,6 +178,8 @@ package enum BuiltInRoles {
             Privilege(.everything, [.listCollections]), Privilege(.databases, restoring + userAdmin),
             Privilege(.collections("system.js"), restoring), Privilege(.collections("system.views"), [.dropCollection]),
             Privilege(.collection(database: "admin", "system.version"), restoring + [.find]),
+            Privilege(.collection(database: "admin", "tempusers"), [.find]),
+            Privilege(.collection(database: "admin", "temproles"), [.find]),
         ]
 
     private static let root = [

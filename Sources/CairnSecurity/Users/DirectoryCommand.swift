@@ -18,11 +18,34 @@ package struct DirectoryCommand: Sendable {
     let customData: Value?
     let mechanisms: [Mechanism]?
     let password: Password?
-    /// What ``derive(iterations:random:)`` makes of the password.
+    /// What ``derive(iterations:random:)`` makes of the password, or what a dump has.
     private var credentials: [Mechanism: StoredCredential]?
 
     package init(_ verb: Verb, _ body: Document, in database: BSONString) throws(QueryError) {
-        self.verb = verb
+        try self.init(verb, body, in: database, credentials: nil)
+    }
+
+    /// Makes or replaces a user or a role as a document of `admin.system.users` or `admin.system.roles` has it.
+    init(_ verb: Verb, restoring stored: Document, as name: Name) throws(QueryError) {
+        let body: Document = [
+            verb.rawValue: .string(name.name), "roles": stored["roles"] ?? [], "privileges": stored["privileges"] ?? [],
+            "authenticationRestrictions": stored["authenticationRestrictions"] ?? [],
+            "customData": stored["customData"] ?? .null,
+        ]
+        guard verb == .createUser || verb == .updateUser, name.database != Name.external else {
+            try self.init(verb, body, in: name.database, credentials: nil)
+            return
+        }
+        guard let keys = [Mechanism: StoredCredential](stored["credentials"]?.asDocument), !keys.isEmpty,
+            keys.allSatisfy({ $0.value.isUsable(for: $0.key) })
+        else { throw QueryError(.badValue, "its credentials are not those of SCRAM-SHA-1 or SCRAM-SHA-256") }
+        try self.init(verb, body, in: name.database, credentials: keys)
+    }
+
+    private init(_ verb: Verb, _ body: Document, in database: BSONString, credentials: [Mechanism: StoredCredential]?)
+        throws(QueryError)
+    {
+        (self.verb, self.credentials) = (verb, credentials)
         guard body.byteCount <= Directory.entryBytesMax else { throw Directory.tooLarge }
         let name = body.first?.value.asString ?? ""
         subject = Name(name, in: database)
@@ -34,7 +57,7 @@ package struct DirectoryCommand: Sendable {
         func given(_ field: String) -> Value? { body[field].flatMap { $0 == .null ? nil : $0 } }
         let required: [String] =
             switch verb {
-            case .createUser: database == Name.external ? ["roles"] : ["roles", "pwd"]
+            case .createUser: database == Name.external || credentials != nil ? ["roles"] : ["roles", "pwd"]
             case .createRole: ["roles", "privileges"]
             case .grantRolesToUser, .revokeRolesFromUser, .grantRolesToRole, .revokeRolesFromRole: ["roles"]
             case .grantPrivilegesToRole, .revokePrivilegesFromRole: ["privileges"]
@@ -156,8 +179,8 @@ package struct DirectoryCommand: Sendable {
         user.roles = changed(user.roles)
         if let restrictions { user.restrictions = restrictions }
         if let customData { user.customData = customData.asDocument }
-        if password != nil {
-            guard let credentials else { preconditionFailure("the password's keys were not derived") }
+        precondition(password == nil || credentials != nil, "the password's keys were not derived")
+        if let credentials {
             user.credentials = credentials
         } else if let mechanisms {
             guard mechanisms.allSatisfy({ user.credentials[$0] != nil }) else {

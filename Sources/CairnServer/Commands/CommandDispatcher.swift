@@ -158,6 +158,7 @@ final class CommandDispatcher {
                 return Router.errorReply(error)
             }
             routed.unreadable = request.unreadable
+            routed.isForDump = command.specification.kind == .command && connection.applicationName == "mongodump"
             routed.attribute(to: connection.login.account, within: clearance)
             let reply = await affinity.run(routed)
             if case .int32(let count)? = reply["n"] { connection.lastWriteCount = count }

@@ -68,7 +68,7 @@ struct CommandTable: Sendable {
         // The kind is for those of a list that administer something.
         let lists: [([Command], AuditEvent.Kind?)] = [
             (HelloCommand.all + LoginCommands.all + SessionCommands.all + GroupCallCommand.all, nil),
-            (UserCommands.all, .user), (NodeCommands.all, .member), (KeyCommands.all, .key),
+            (UserCommands.all + MergeUsersCommand.all, .user), (NodeCommands.all, .member), (KeyCommands.all, .key),
             (DiagnosticCommands.all + OperationCommands.all + ClusterCommands.all + ProfileCommand.all, .server),
             (
                 ServerParameters.commands + InventoryCommands.all + (includesTestCommands ? FailPointCommand.all : []),

@@ -17,6 +17,8 @@ struct ServerParameter: Sendable {
 /// `getParameter` and `setParameter`.
 enum ServerParameters {
     static let all: [ServerParameter] = [
+        // The shape of users with SCRAM. mongodump and mongorestore compare it.
+        ServerParameter(name: "authSchemaVersion", read: { _ in 5 }, write: nil, isSetAtStartup: false),
         ServerParameter(
             name: "authenticationMechanisms", read: { _ in ["MONGODB-X509", "SCRAM-SHA-1", "SCRAM-SHA-256"] },
             write: nil),
