@@ -443,24 +443,11 @@ public final class GroupDatabase {
         catalog.collections.values.map(\.descriptor).sorted { $0.id < $1.id }
     }
 
-    /// The collections that have more than `bytes` of the tables, by id.
-    ///
-    /// - Complexity: estimates for stretches of ids, which are halved only while they have that much.
+    /// The collections that have more than `bytes` of the tables, by id, as far as that is known without the disk.
     public func collections(largerThan bytes: UInt64) -> [(collection: CollectionDescriptor, bytes: UInt64)] {
-        var found: [(collection: CollectionDescriptor, bytes: UInt64)] = []
-        var stretches = [0...(UInt32.max - 1)]
-        while let ids = stretches.popLast() {
-            let (first, last) = (ids.lowerBound, ids.upperBound)
-            let size = engine.estimateTableBytes(of: CollectionID(first), through: CollectionID(last))
-            guard size > bytes else { continue }
-            if first < last {
-                let middle = first + (last - first) / 2
-                stretches += [(middle + 1)...last, first...middle]
-            } else if let collection = descriptor(of: CollectionID(first)) {
-                found.append((collection, size))
-            }
+        engine.collections(largerThan: bytes, mode: .cacheOnly).compactMap { id, size in
+            descriptor(of: id).map { ($0, size) }
         }
-        return found
     }
 
     /// Bytes of a collection's documents, on a leader; nil where memory does not have the number, as it has after

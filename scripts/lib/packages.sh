@@ -62,3 +62,26 @@ python_environment() {
     "$folder/bin/python" -m pip install -q --disable-pip-version-check "$@" || return
     touch "$note" 2>/dev/null || true
 }
+
+# from_conda_forge PROGRAM PACKAGE FOLDER: puts the program on the PATH, unless it is there. It is installed in FOLDER.
+from_conda_forge() {
+    local folder=$3/${2/=/-}
+    ! command -v "$1" >/dev/null || return 0
+    if [ ! -x "$folder/bin/$1" ]; then
+        command -v micromamba >/dev/null || { echo "$1 or micromamba has to be on the PATH" >&2; return 1; }
+        echo "installing $2 in $folder ..." >&2
+        micromamba create -q -y -p "$folder" --override-channels -c conda-forge "$2" >&2
+    fi
+    PATH=$PATH:$folder/bin
+}
+
+# unpacked_from_debian PROGRAM PACKAGE FOLDER: the same for a server's package, whose installation would start it.
+unpacked_from_debian() {
+    local folder=$3/$2
+    ! command -v "$1" >/dev/null || return 0
+    if [ ! -x "$folder/usr/bin/$1" ]; then
+        mkdir -p "$folder"
+        (cd "$folder" && apt-get download -qq "$2" && dpkg-deb --extract ./*.deb . && rm ./*.deb)
+    fi
+    PATH=$PATH:$folder/usr/bin
+}

@@ -14,9 +14,32 @@ extension Engine {
     /// About how many bytes of tables a collection has at least, indexes included, as far as that can be told without a look at the disk.
     ///
     /// - Parameter last: counts all collections up to this one, too.
-    public func estimateTableBytes(of collection: CollectionID, through last: CollectionID? = nil) -> UInt64 {
+    public func estimateTableBytes(
+        of collection: CollectionID, through last: CollectionID? = nil, mode: ReadMode = .cacheOnly
+    ) -> UInt64 {
         let (from, to) = (KeySpace.prefix(collection, .records), KeySpace.end(of: last ?? collection))
-        return (try? estimateTableBytes(from: from[...], to: to[...], mode: .cacheOnly)) ?? 0
+        return (try? estimateTableBytes(from: from[...], to: to[...], mode: mode)) ?? 0
+    }
+
+    /// The collections that have more than `bytes` of the tables, by id.
+    ///
+    /// - Parameter mode: `any` opens the tables that several collections share. They stay open.
+    /// - Complexity: estimates for ranges of ids, which are halved only while they have that much.
+    package func collections(largerThan bytes: UInt64, mode: ReadMode) -> [(id: CollectionID, bytes: UInt64)] {
+        var found: [(id: CollectionID, bytes: UInt64)] = []
+        var ranges = [0...(UInt32.max - 1)]
+        while let ids = ranges.popLast() {
+            let (first, last) = (ids.lowerBound, ids.upperBound)
+            let size = estimateTableBytes(of: CollectionID(first), through: CollectionID(last), mode: mode)
+            guard size > bytes else { continue }
+            if first < last {
+                let middle = first + (last - first) / 2
+                ranges += [(middle + 1)...last, first...middle]
+            } else {
+                found.append((CollectionID(first), size))
+            }
+        }
+        return found
     }
 
     /// The sequence that the next document of a capped collection gets; nil when it is not in memory.

@@ -13,6 +13,8 @@ enum MetricsPage {
         page.add(
             "cairn_operations_total", .counter, "Commands of clients by kind; write statements count one by one.",
             shared.counters.all.map { ("kind=\"\($0.name)\"", "\($0.count)") })
+        CommandLatencies.append(
+            await node.loops.onEach { $0.dispatcher.profiler.latencies }, of: shared.commands, to: &page)
         page.add("cairn_client_connections", .gauge, "Open client connections.", shared.connectionCount.open)
         page.add(
             "cairn_client_connections_draining", .gauge, "Closed client connections whose requests are not done.",
@@ -90,6 +92,7 @@ enum MetricsPage {
         page.add(
             "cairn_storage_replaced_bytes", .gauge,
             "Bytes of tables that the originals of spread collections keep, for 11 minutes.", replaced.reduce(0, +))
+        await SizeMetrics(of: node).append(to: &page)
         await addTransactions(of: node, to: &page)
         await StreamMetrics(of: node).append(to: &page, node.shared.configuration)
         return page.text

@@ -27,6 +27,12 @@ struct PrometheusText {
         }
     }
 
+    /// A user's text as the value of a label.
+    static func quoted(_ text: String) -> String {
+        let escaped = text.unicodeScalars.map { $0 == "\n" ? "\\n" : $0 == "\\" || $0 == "\"" ? "\\\($0)" : String($0) }
+        return "\"\(escaped.joined())\""
+    }
+
     mutating func add(_ name: String, _ kind: Kind, _ help: String, _ value: some BinaryInteger) {
         add(name, kind, help, [("", "\(value)")])
     }

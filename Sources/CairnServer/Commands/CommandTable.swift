@@ -30,8 +30,11 @@ final class Command: Sendable {
     let fields: CommandFields
     /// What the audit log calls it; nil for a command that it has only when it is refused.
     let audit: AuditEvent.Kind?
+    /// Its place in the ``CommandTable``.
+    let number: Int
 
-    init(_ specification: CommandSpecification, _ action: Action, audit: AuditEvent.Kind? = nil) {
+    init(_ specification: CommandSpecification, _ action: Action, audit: AuditEvent.Kind? = nil, number: Int = 0) {
+        self.number = number
         self.audit = audit
         self.specification = specification
         self.action = action
@@ -80,10 +83,12 @@ struct CommandTable: Sendable {
             ),
             (routed(RoutedCommand.collections), .collection), (routed(RoutedCommand.indexes), .index),
         ]
-        commands = lists.flatMap { list, kind in
-            list.map {
-                Command($0.specification, $0.action, audit: $0.specification.effect == .administers ? kind : nil)
-            }
+        commands = lists.flatMap { list, kind in list.map { (command: $0, kind: kind) } }.enumerated().map {
+            number, entry in
+            let specification = entry.command.specification
+            return Command(
+                specification, entry.command.action, audit: specification.effect == .administers ? entry.kind : nil,
+                number: number)
         }
         byName = NameTable(commands.flatMap { command in command.spellings.map { ($0, command) } })
     }

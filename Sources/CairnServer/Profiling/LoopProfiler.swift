@@ -21,10 +21,11 @@ struct SecondQuota {
     }
 }
 
-/// Times the commands of one event loop: for `top` and `latencyStats`, for the node's ``Profiler``, and for the log of
-/// slow operations.
+/// Times the commands of one event loop: for `top`, `latencyStats` and `/metrics`, for the node's ``Profiler``, and for
+/// the log of slow operations.
 final class LoopProfiler {
     private(set) var collectionUses = CollectionUses()
+    private(set) var latencies: CommandLatencies
 
     private let router: Router
     private let shared: NodeShared
@@ -38,6 +39,7 @@ final class LoopProfiler {
 
     init(_ router: Router, _ shared: NodeShared, _ clock: LoopClock, loops: [NodeLoop]) {
         (self.router, self.shared, self.clock, self.loops) = (router, shared, clock, loops)
+        latencies = CommandLatencies(shared.commands)
     }
 
     /// After a command that has succeeded: a collection that is made again under a dropped one's name counts from 0.
@@ -56,6 +58,9 @@ final class LoopProfiler {
     ) async {
         let elapsed = (NIODeadline.now() - start).nanoseconds
         let specification = command.specification
+        // A failure has `ok` first, which spares the search through a reply of documents.
+        let hasFailed = reply.first.map { $0.isNamed("ok") && !$0.value.isTruthy } ?? false
+        latencies.note(command, microseconds: elapsed / 1_000, hasFailed: hasFailed)
         if command.isRouted, let collection = specification.collection(of: request.body) {
             collectionUses.note(
                 "\(request.database).\(collection)", .init(specification.kind), microseconds: elapsed / 1_000)
