@@ -25,8 +25,8 @@ public struct ProgressDisplay: Sendable {
 
     /// What to write when `done` is behind, `seconds` after the start; nil when there is nothing new to say.
     ///
-    /// On a terminal at most ten times a second. Elsewhere with every tenth of the work, but at most every other second,
-    /// so that short work says nothing; and at least twice a minute.
+    /// On a terminal at most ten times a second. Elsewhere with every tenth of the work, but at most every other
+    /// second, so that short work says nothing; and at least twice a minute.
     public mutating func update(done: UInt64, about name: String, seconds: Double) -> String? {
         let done = min(done, total ?? .max)
         let fraction = total.map { Double(done) / Double($0) }

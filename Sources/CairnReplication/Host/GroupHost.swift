@@ -305,11 +305,11 @@ public final class GroupHost {
         return replica.leaseReadIndex(now: now)
     }
 
-    /// Confirms with a majority that this replica leads, and completes once what was committed when the call was made is
-    /// applied here.
+    /// Confirms with a majority that this replica leads, and completes once what was committed when the call was made
+    /// is applied here.
     ///
-    /// Reads that come while a round is under way share the next one. The completion is called exactly once, from a later
-    /// ``flush()`` or ``tick(now:)`` or, when the answer is known, at once.
+    /// Reads that come while a round is under way share the next one. The completion is called exactly once, from a
+    /// later ``flush()`` or ``tick(now:)`` or, when the answer is known, at once.
     public func readIndex(
         _ group: GroupID, completion: @escaping (Result<LogIndex, GroupReadError>) -> Void
     ) {

@@ -16,7 +16,8 @@ struct Download {
     private let query: QueryOptions
     private let session: NodeSession
     private let restarts: Bool
-    /// The collection's UUID, if its documents may go by `_id`: views need not have one, and a capped one has its order.
+    /// The collection's UUID, if its documents may go by `_id`. A view's need not have one, and a capped collection
+    /// has an order of its own.
     private let uuid: Value?
     private let total: UInt64?
 
