@@ -84,7 +84,7 @@ public final class DataGroup {
         let largeWrites = LargeWrites(context)
         proposer = Proposer(context, largeWrites)
         runner = RequestRunner(context, proposer, largeWrites, backgroundThrottle)
-        intake = RequestIntake(context, runner, backgroundThrottle)
+        intake = RequestIntake(context, runner, largeWrites, backgroundThrottle)
         tails = TailReads(context, intake)
         streams = ChangeStreamReads(context, intake)
         documentExpiry = DocumentExpiry(context, intake)

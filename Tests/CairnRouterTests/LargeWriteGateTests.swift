@@ -120,6 +120,27 @@ import Testing
         }
     }
 
+    @Test func F12_aStepOfACopyWaitsWhileTheEngineIsBehindAndAClientsWriteDoesNot() throws {
+        let engine = group.replica.database.engine
+        for id in 0..<2 {
+            insert(id..<id + 1)
+            try finish()
+            engine.requestFlush()
+        }
+        try #require(engine.writePressure == LargeWriteGate.pressureMax)
+        let began = clock.nanoseconds
+        let step = GroupRequest(
+            .insert, collection: descriptor.id, epoch: 1, body: WriteBody(makesWay: true).document,
+            documents: [["_id": 10], ["_id": 11]])
+        var waited: UInt64?
+        group.replica.execute(step) { _ in waited = self.clock.nanoseconds - began }
+        insert(2..<3)
+        try group.settle()
+        #expect(answers == [1, 1, 1] && waited == nil)
+        try finish()
+        #expect(try #require(waited) >= LargeWriteGate.pauseNanosecondsMax)
+    }
+
     @Test func F03_aStatementThatIsCutByTheClockChangesEachDocumentOnce() throws {
         insert(0..<400)
         try finish()

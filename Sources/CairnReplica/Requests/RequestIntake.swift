@@ -11,11 +11,14 @@ final class RequestIntake {
     private let replica: ReplicaContext
     private let responder: Responder
     private let runner: RequestRunner
+    private let largeWrites: LargeWrites
     private let backgroundThrottle: BackgroundThrottle
     /// Steps of background work that wait for the end of a pause.
     private var pausedSteps = 0
 
-    init(_ replica: ReplicaContext, _ runner: RequestRunner, _ throttle: BackgroundThrottle) {
+    init(_ replica: ReplicaContext, _ runner: RequestRunner, _ largeWrites: LargeWrites, _ throttle: BackgroundThrottle)
+    {
+        self.largeWrites = largeWrites
         (self.replica, responder, self.runner, backgroundThrottle) = (replica, Responder(replica), runner, throttle)
     }
 
@@ -56,9 +59,11 @@ final class RequestIntake {
         if let refusal = replica.refusal(of: request.operation, freeSpace: consensus.room(for: replica.group)) {
             return completion(.failure(refusal))
         }
-        if request.isBackgroundStep, pause(request, completion) { return }
+        let isBackgroundStep = request.isBackgroundStep
+        if isBackgroundStep, pause(request, completion) { return }
         let pending = PendingRequest(request, replica.clock.nanoseconds, completion)
         guard responder.admit(pending) else { return }
+        if isBackgroundStep, replica.database.isLeading, largeWrites.holdBack(step: pending) { return }
         if replica.database.isLeading, !replica.queues.waitsForEvaluation, !replica.clock.isSliceSpent {
             runner.evaluate(pending)
         } else {

@@ -1,6 +1,7 @@
 import CairnRaft
 
-/// The backpressure on one group's large writes: those that take several time slices, and those of a large document.
+/// The backpressure on one group's large writes: those that take several time slices, those of a large document, and
+/// the steps of background work.
 ///
 /// Small writes queue behind whatever is in the log before them, and all writes stop when the engine cannot take more.
 /// So large ones wait first.

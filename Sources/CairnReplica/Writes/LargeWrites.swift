@@ -41,6 +41,18 @@ final class LargeWrites {
     /// To be called when a slice has written, and its request has more to do.
     func endSlice() { gate.endSlice(pressure: database.engine.writePressure, at: readClock()) }
 
+    /// Has a step of an index build or a copy wait like a slice while the engine is behind. Step after step they would
+    /// bring the engine to where it stops all writes.
+    ///
+    /// - Returns: whether it waits.
+    func holdBack(step pending: PendingRequest) -> Bool {
+        endSlice()
+        guard gate.isPaused else { return false }
+        queues.enqueue(pending, until: .slice)
+        poll()
+        return true
+    }
+
     /// Has a write that is not finished wait for what it needs next.
     func enqueue(_ pending: PendingRequest, restingOn position: TipPosition) {
         if pending.prepared?.waitsForReservation == true {
