@@ -47,6 +47,8 @@ let package = Package(
         .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
         .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
         .package(url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1"),
+        .package(url: "https://github.com/hummingbird-project/swift-mustache", from: "2.1.1"),
+        .package(url: "https://github.com/swift-server/async-http-client", from: "1.37.0"),
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
     ],
     targets: [
@@ -177,6 +179,20 @@ let package = Package(
             dependencies: ["CZlib", "CZstd", "CairnBSON", .product(name: "SystemPackage", package: "swift-system")],
             swiftSettings: swiftSettings),
         .target(
+            name: "CairnTransfer",
+            dependencies: [
+                "COpenSSL", "CairnBSON", "CairnBase", "CairnExchange", "CairnFiles", "CairnProtocol", "CairnQuery",
+                "CairnRouter", "CairnScheduling", "CairnSecurity",
+                .product(name: "AsyncHTTPClient", package: "async-http-client"),
+                .product(name: "DequeModule", package: "swift-collections"),
+                .product(name: "Logging", package: "swift-log"),
+                .product(name: "NIOCore", package: "swift-nio"),
+                .product(name: "NIOHTTP1", package: "swift-nio"),
+                .product(name: "NIOSSL", package: "swift-nio-ssl"),
+                .product(name: "OrderedCollections", package: "swift-collections"),
+            ],
+            swiftSettings: swiftSettings),
+        .target(
             name: "CairnNetwork",
             dependencies: [
                 "CairnBSON", "CairnBase", "CairnCertificates", "CairnProtocol", "CairnRouter", "CairnWire",
@@ -202,7 +218,9 @@ let package = Package(
                 "CMalloc", "CairnBSON", "CairnCertificates", "CairnControl", "CairnDatabase",
                 "CairnDefects", "CairnFiles", "CairnBase", "CairnNetwork", "CairnProtocol", "CairnQuery", "CairnRaft",
                 "CairnReplica", "CairnReplication", "CairnScheduling", "CairnSecurity", "CairnRouter", "CairnStorage",
-                "CairnWire",
+                "CairnTransfer", "CairnWire",
+                .product(name: "Algorithms", package: "swift-algorithms"),
+                .product(name: "Mustache", package: "swift-mustache"),
                 .product(name: "HummingbirdCore", package: "hummingbird"),
                 .product(name: "NIOSSL", package: "swift-nio-ssl"),
                 .product(name: "OrderedCollections", package: "swift-collections"),
@@ -224,7 +242,7 @@ let package = Package(
             dependencies: [
                 "CBuildInfo", "CairnBSON", "CairnBase", "CairnCertificates", "CairnClient", "CairnDatabase",
                 "CairnExchange", "CairnFiles", "CairnProtocol", "CairnRaft", "CairnReplication", "CairnRouter",
-                "CairnServer", "CairnWire",
+                "CairnServer", "CairnTransfer", "CairnWire",
                 .product(name: "SystemPackage", package: "swift-system"),
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "Histogram", package: "hdrhistogram-swift"),
@@ -309,6 +327,10 @@ let package = Package(
                 "CairnStorage", "CairnTestSupport",
             ],
             exclude: ["Scripts"], swiftSettings: suiteSettings),
+        .testTarget(
+            name: "CairnTransferTests",
+            dependencies: ["CairnBSON", "CairnBase", "CairnFiles", "CairnTestSupport", "CairnTransfer"],
+            swiftSettings: suiteSettings),
         .testTarget(
             name: "CairnControlTests",
             dependencies: ["CairnControl", "CairnBase", "CairnProtocol", "CairnQuery"],

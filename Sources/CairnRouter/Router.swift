@@ -39,6 +39,7 @@ public final class Router {
     let writes: Writes
     let aggregation: Aggregation
     let definitions: Definitions
+    let backups: Backups
 
     /// - Parameters:
     ///   - workers: for work that would hold up the loop; nil does it on the loop.
@@ -75,6 +76,7 @@ public final class Router {
         copier = Copier(
             catalog: catalog, reader: reader, pipelines: pipelines, writes: writes, builds: IndexBuildTable())
         indexes = Indexes(catalog: catalog, copier: copier)
+        backups = Backups(catalog, cursors, snapshots)
         upkeep = CatalogUpkeep(catalog)
         layouts = LayoutStore(catalog: catalog)
         directory = DirectoryStore(catalog: catalog)

@@ -59,5 +59,8 @@ public struct RouterOptions: Sendable {
     /// Deliberate bugs, for the tests of the tests.
     public var defects = Defects()
 
+    /// Whether the nodes encrypt their data, so that backups have to be encrypted too.
+    public var isDataEncrypted = false
+
     public init() {}
 }

@@ -73,6 +73,7 @@ public final class Node: Service {
         let storage = try await NodeStorage.open(configuration, logger: shared.logger)
         shared.dataKeys.withLock { $0 = storage.dataKeys }
         try takeLayout(from: storage)
+        let backupService = try await BackupService(shared, loops: loops)
         try await storage.prepareTablets(of: shared.layout)
         let peers = PeerNetwork(storage: storage, loops: loops, watchdog: watchdog, barrier: barrier, shared: shared)
         peers.adopt(shared.layout)
@@ -99,7 +100,8 @@ public final class Node: Service {
                 .run()
         }
         let rescues = Task { [loops] in await RescueRequest(in: configuration.dataDirectory).watch(on: loops[0]) }
-        defer { for task in [generations, rescues] { task.cancel() } }
+        let backups = Task { await backupService.run() }
+        defer { for task in [generations, rescues, backups] { task.cancel() } }
         let clients = ClientListener(
             loops: loops, connectionsMax: configuration.connectionsMax, connectionCount: shared.connectionCount,
             logger: shared.logger, door: TLSDoor(.client, shared))
@@ -122,13 +124,13 @@ public final class Node: Service {
         try await configuration.address.http.listen(for: "HTTP") { _ in try await Self.runUntilShutdown(admin) }
         shared.logger.info("shutting down", metadata: ["node": "\(configuration.node.rawValue)"])
         for listener in clientListeners { try? await listener.close() }
-        for task in [generations, rescues] { task.cancel() }
+        for task in [generations, rescues, backups] { task.cancel() }
         // The node still leads its groups during this second. Had it handed them over, peers would try to give them
         // back, and take no writes while they try.
         await loops.quiesce()
         await loops.drainReplicas()
         await loops.drainClients()
-        for task in [generations, rescues] { await task.value }
+        for task in [generations, rescues, backups] { await task.value }
         for loop in loops { await loop.stop() }
         await peers.stop()
         try? await peerListener.close()

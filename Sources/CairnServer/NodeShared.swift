@@ -43,6 +43,8 @@ final class NodeShared: Sendable {
     let longQueryHelpers: LongQueryHelpers
     /// The data keys, once the folder is open; nil where data is in the clear.
     let dataKeys = Mutex<DataKeyUpkeep?>(nil)
+    /// As this node's replica of the meta group has it; see ``BackupService``.
+    let backupState = Mutex<BackupState?>(nil)
 
     init(configuration: NodeConfiguration, layout: ClusterLayout, arguments: [String], logger: Logger) {
         self.configuration = configuration
@@ -60,7 +62,7 @@ final class NodeShared: Sendable {
         longQueryHelpers = LongQueryHelpers(workers)
     }
 
-    /// What the owner should see to, for `cairn status` and the node's page.
+    /// What the owner should see to, for `cairn status` and the console.
     var warnings: [String] {
         [standing.explanation, configuration.exposure, tls.warning].compactMap(\.self) + clock.warnings
     }

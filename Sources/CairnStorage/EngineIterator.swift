@@ -1,3 +1,5 @@
+import CairnBase
+
 /// A walk over the keys of an engine as they were at one version, in both directions.
 ///
 /// It holds on to the memtables and tables that it was made from, so writes, flushes and compactions neither disturb it
@@ -75,6 +77,12 @@ public final class EngineIterator {
     public var value: ArraySlice<UInt8> {
         precondition(standsOnEntry, "the iterator stands on nothing")
         return isForward ? merged.value() : savedValue
+    }
+
+    /// The version that has written the entry it stands on. Only after a move forward.
+    public var writtenAt: Version {
+        precondition(standsOnEntry && isForward, "the iterator has not moved forward to an entry")
+        return Version(merged.version)
     }
 
     /// Lends the bytes of the key and the value it stands on, which nothing copies.

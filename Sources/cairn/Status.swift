@@ -1,6 +1,7 @@
 import ArgumentParser
 import CairnBSON
 import CairnClient
+import CairnServer
 import NIOPosix
 
 /// `cairn status`: the nodes, the groups, who leads them, and who lags.
@@ -39,6 +40,9 @@ struct Status: AsyncParsableCommand {
                     print(status.text)
                     if let warning = status.warningOfFewCopies(address: ConnectionString.redacted(address)) {
                         print("\n\(warning)")
+                    }
+                    if let backup = status.backup {
+                        print(([backup.summary] + backup.problems.map { "warning: \($0)" }).joined(separator: "\n"))
                     }
                     if let transactions = status.textOfTransactions { print("\n\(transactions)") }
                     for node in status.nodes {
@@ -89,6 +93,14 @@ extension ClusterStatus {
         let older = said.filter { $0.newest < newest }.map { "\($0.id)" }.joined(separator: ", ")
         guard !older.isEmpty else { return "cluster level \(level)" }
         return "cluster level \(level); level \(newest) is not known to node \(older)"
+    }
+
+    /// What the node says that has heard of the newest backup.
+    fileprivate var backup: BackupStatus? {
+        nodes.compactMap { $0.reply?["backup"]?.asDocument }.compactMap {
+            try? BSONDecoder().decode(BackupStatus.self, from: $0)
+        }
+        .min { $0.backupAge ?? .max < $1.backupAge ?? .max }
     }
 
     /// The transactions that others wait for, or that are older than a second; nil when there are none.

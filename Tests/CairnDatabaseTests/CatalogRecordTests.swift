@@ -19,9 +19,10 @@ import Testing
         return [record.before, record.after]
     }
 
-    @Test func F04_onlyTheRecordOfANewEntryHasItsLongOptions() {
+    @Test func F04_aRecordHasAnEntrysLongOptionsOnlyWhereTheyAreNew() {
         #expect(images(from: nil, to: long) == [nil, long])
         #expect(images(from: long, to: long) == [short, short])
+        #expect(images(from: short, to: long) == [short, long])
         #expect(images(from: long, to: nil) == [short, nil])
     }
 

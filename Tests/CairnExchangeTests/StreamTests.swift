@@ -12,7 +12,7 @@ import Testing
     @Test(arguments: Compression.allCases, [1, 1_000, .max])
     func compressedPiecesAreReadAsOneStream(compression: Compression, pieceBytes: Int) throws {
         let pieces = [Array("granite\n".utf8), [], [UInt8](repeating: 7, count: 1 << 20)]
-        let stored = MemorySource(pieces.flatMap(compression.compress)[...], pieceBytes: pieceBytes)
+        let stored = MemorySource(pieces.flatMap { compression.compress($0) }[...], pieceBytes: pieceBytes)
         #expect(try all(try DecompressingSource(stored)) == Array(pieces.joined()))
     }
 

@@ -54,4 +54,33 @@ import Testing
         }
         #expect(described > 500)
     }
+
+    @Test func aPatchGivesTheVeryBytesAndARunOfThemMayBeAppliedTwice() {
+        var random = SeededGenerator(seed: Seeds.range(count: 1).lowerBound)
+        func document(_ depth: Int) -> Document {
+            Document(["", "0", "a", "a.a", "a.0"].filter { _ in !random.oneIn(3) }.map { ($0, any(depth + 1)) })
+        }
+        func any(_ depth: Int) -> Value {
+            guard depth < 4, !random.oneIn(4) else { return random.oneIn(2) ? .int32(1) : .double(1) }
+            return random.oneIn(2)
+                ? .array(BSONArray((0..<random.next() % 4).map { _ in any(depth + 1) })) : .document(document(depth))
+        }
+        func sorted(_ value: Value) -> Value {
+            if let array = value.asArray { return .array(BSONArray(array.map(sorted))) }
+            guard let fields = value.asDocument?.sorted(by: { $0.name < $1.name }) else { return value }
+            return .document(Document(fields.map { ($0.name.string, sorted($0.value)) }))
+        }
+        for _ in 0..<300 {
+            var (state, patches) = (document(0), [UpdatePatch]())
+            while patches.count < 3 {
+                let new = random.oneIn(2) ? document(0) : state.replacing("a", with: any(1))
+                guard let description = UpdateDescription.of(state, new) else { continue }
+                patches.append(UpdatePatch(description))
+                #expect(patches.last?.applied(to: state).bytes == new.bytes, "\(state) → \(new): \(description)")
+                state = new
+            }
+            let again = patches.reduce(state) { $1.applied(to: $0) }
+            #expect(sorted(.document(again)).isIdentical(to: sorted(.document(state))))
+        }
+    }
 }

@@ -43,6 +43,8 @@ SERIES = {
         'cairn_command_duration_seconds_bucket{command="insert",le="2.5"}': ("0+100x120",) * 2,
         'cairn_command_duration_seconds_bucket{command="insert",le="+Inf"}': ("0+100x120",) * 2,
     },
+    "CairnBackupsFailing": {"cairn_backup_failing": ("0x120", "1x120")},
+    "CairnBackupOld": {"cairn_backup_age_seconds": ("0+60x120", "130000+60x120")},
     "CairnAuditEventsLost": {"cairn_audit_lost_events_total": ("5x120", "0+1x120")},
 }
 

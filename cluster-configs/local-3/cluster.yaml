@@ -83,6 +83,12 @@ storage:
 #   keep-seconds: 86400
 #   keep-bytes: 1073741824
 
+# Where the cluster backs itself up and archives its changes, how often, and how far back a moment can be restored.
+# backup:
+#   to: /var/backups/cairn
+#   every-seconds: 86400
+#   keep-seconds: 604800
+
 # Without these, whoever reaches a port owns the data. Sources/cairn/Cairn.docc/Security.md closes a cluster.
 # security:
 #   users: require

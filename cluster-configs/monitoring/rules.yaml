@@ -84,3 +84,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot write its audit log."
+
+      - alert: CairnBackupsFailing
+        expr: max by (cluster) (cairn_backup_failing) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster cannot back itself up, or cannot archive its changes. cairn status says why."
+
+      # For a backup a day, by backup.to or by cairn backup create.
+      - alert: CairnBackupOld
+        expr: min by (cluster) (cairn_backup_age_seconds) > 36 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "The last good backup is more than a day and a half old."

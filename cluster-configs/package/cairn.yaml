@@ -30,6 +30,11 @@ node:
 # encryption:
 #   key-file: /etc/cairn/master.key
 
+# Backs the data up every day, and can bring back any second of the last week. A folder has to belong to the user
+# cairn, on another disk. The variables for s3://BUCKET/PREFIX go into /etc/default/cairn, with mode 600.
+# backup:
+#   to: /mnt/backups/cairn
+
 # The cache takes about half of the machine's memory. Say less where other large programs run.
 # storage:
 #   cache-bytes: 1GiB

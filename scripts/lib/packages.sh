@@ -8,6 +8,7 @@ install_packages() {
     test) wanted+=(python3 python3-venv faketime gcc iproute2 openssl) ;;
     package) wanted+=(binutils dpkg-dev patchelf) ;;
     install) wanted+=(lintian mmdebstrap systemd) ;;
+    tools) wanted+=(chromium fonts-dejavu-core) ;;
     suites) wanted+=(iproute2) ;;
     drivers)
         wanted+=(libmongoc-dev pkg-config golang-mongodb-mongo-driver-dev golang-go libmongodb-java default-jdk-headless)
@@ -19,7 +20,7 @@ install_packages() {
     bench-documents) wanted+=(python3 python3-venv postgresql) ;;
     bench-transactions) wanted+=(python3 postgresql etcd-server nghttp2-client) ;;
     bench-instructions) wanted+=(python3 python3-venv binutils valgrind) ;;
-    bench-import) wanted+=(python3 python3-venv time) ;;
+    bench-import | bench-backup) wanted+=(python3 python3-venv time) ;;
     bench-storage) wanted+=(python3 rocksdb-tools) ;;
     bench-mongodb) wanted+=(python3 python3-venv gcc pkg-config libmongoc-dev) ;;
     bench-groups | bench-growth | bench-background | bench-security | bench-streams) wanted+=(python3 python3-venv) ;;

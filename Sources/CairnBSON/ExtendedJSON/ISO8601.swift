@@ -16,7 +16,7 @@ package enum ISO8601 {
     }
 
     /// Milliseconds since 1970 for a date with a time; nil if it is malformed. The zone is Z, +hh:mm, +hhmm or +hh.
-    static func milliseconds(_ text: String) -> Int64? {
+    package static func milliseconds(_ text: String) -> Int64? {
         var rest = Array(text.utf8)[...]
         guard let year = number(&rest, 4), take(&rest, "-"), let month = number(&rest, 2), take(&rest, "-"),
             let day = number(&rest, 2), take(&rest, "T"), let hour = number(&rest, 2), take(&rest, ":"),

@@ -1,3 +1,4 @@
+import CairnBSON
 import CairnProtocol
 import CairnStorage
 
@@ -40,6 +41,12 @@ extension Engine {
             }
         }
         return found
+    }
+
+    /// The state of the backups, as a replica of the meta group has it; nil before the first. It may read the disk.
+    package func backupState() -> BackupState? {
+        let key = KeySpace.recordKey(BackupState.collection, id: BackupState.id)
+        return (try? get(key[...], at: nil)).map { BackupState(Document(trusted: $0).compacted()) }
     }
 
     /// The sequence that the next document of a capped collection gets; nil when it is not in memory.

@@ -1,7 +1,16 @@
 import CairnBSON
+import CairnBase
 import CairnProtocol
 import CairnQuery
 import CairnStorage
+
+/// A read of one page that needs no state of a collection, so that it can run on any thread.
+protocol PageRead: Sendable {
+    var engine: Engine { get }
+    var version: Version { get }
+
+    func run(within limit: ReadLimit?) throws -> GroupReply
+}
 
 /// The part of a request that has to wait for the disk or to look at many documents, to be run on a thread for which
 /// nobody waits.
@@ -21,7 +30,7 @@ public struct DeferredRead: Sendable {
         /// Brings into memory what a write will look at, or tries whether it is too much work.
         case preparation(WritePreparation)
         /// Its version is retained, too.
-        case changeLog(ChangeLogRead)
+        case page(any PageRead)
     }
 
     /// What came of it.
@@ -31,7 +40,7 @@ public struct DeferredRead: Sendable {
             case more(OpenCursor, id: Int64, Result<(documents: [Document], isExhausted: Bool), GroupFailure>)
             /// Or a reason not to evaluate the write at all.
             case preparation(Result<PreparedWrite, GroupFailure>)
-            case changeLog(ChangeLogRead, Result<GroupReply, GroupFailure>)
+            case page(any PageRead, Result<GroupReply, GroupFailure>)
             case unfinished(DeferredRead)
         }
         let found: Found
@@ -63,7 +72,7 @@ public struct DeferredRead: Sendable {
         switch work {
         case .query(let query): request = query.request
         case .preparation(let preparation): request = preparation.request
-        case .more, .changeLog: return false
+        case .more, .page: return false
         }
         guard !isLong, request.documents.count <= 1 else { return false }
         if request.operation == .insert { return true }
@@ -90,7 +99,7 @@ public struct DeferredRead: Sendable {
         case .query(let query): query.interruption
         case .more(let cursor, _, _): cursor.interruption
         case .preparation(let preparation): preparation.interruption
-        case .changeLog: nil
+        case .page: nil
         }
     }
 
@@ -100,7 +109,7 @@ public struct DeferredRead: Sendable {
         case .query(let query): query.options.queryMemory
         case .more(let cursor, _, _): cursor.memory
         case .preparation(let preparation): preparation.options.queryMemory
-        case .changeLog: nil
+        case .page: nil
         }
     }
 
@@ -138,7 +147,7 @@ public struct DeferredRead: Sendable {
                 return found
             }
             found = .more(cursor, id: id, result)
-        case .changeLog(let read): found = .changeLog(read, attempt { try read.run() })
+        case .page(let read): found = .page(read, attempt { try read.run(within: nil) })
         case .preparation(let preparation):
             do {
                 found = .preparation(.success(try preparation.run(isOverdue: isOverdue)))

@@ -28,8 +28,9 @@ extension GroupDatabase {
             return answer(GroupReply())
         case .events: return try events(request, context, mode)
         case .pastEvents: return try pastEvents(request, mode)
+        case .backup: return try backupPage(request, context, mode)
         case .members: throw QueryError(.illegalOperation, "the database does not know who its replicas are")
-        case .interrupt: throw QueryError(.illegalOperation, "the database does not know what is under way")
+        case .interrupt, .overview: throw QueryError(.illegalOperation, "the database does not know what is under way")
         case .statistics where catalog[request.collection] == nil: return answer(try statisticsOfNothing(request))
         default: break
         }
@@ -87,6 +88,18 @@ extension GroupDatabase {
         query.version = pinned
         query.isRepeated = isTriedFirst
         return Evaluation(.deferred(DeferredRead(.query(query), stepsMax: options.stepsOfShortReads)))
+    }
+
+    private func backupPage(_ request: GroupRequest, _ context: EvaluationContext, _ mode: ReadMode) throws
+        -> Evaluation
+    {
+        guard let version = request.readVersion else { throw QueryError(.badValue, "a backup is read at a version") }
+        if let wait = try waitUntilFinal(version, for: request, context) { return wait }
+        let read = BackupRead(
+            engine: engine, version: version, collection: request.collection, asked: BackupBody(request.body))
+        if mode == .any { return answer(try read.run()) }
+        try engine.retain(version)
+        return Evaluation(.deferred(DeferredRead(.page(read), isLong: true)))
     }
 
     private func answer(_ reply: GroupReply) -> Evaluation {
@@ -149,7 +162,7 @@ extension GroupDatabase {
     /// Lets go of a deferred read that will not be run.
     public func abandon(_ read: DeferredRead) {
         if case .query(let query) = read.work { query.engine.release(query.version!) }
-        if case .changeLog(let read) = read.work { read.engine.release(read.version) }
+        if case .page(let read) = read.work { read.engine.release(read.version) }
     }
 
     /// The same read, when it is to be run among those that take long; there is nothing to conclude yet then.
@@ -178,7 +191,7 @@ extension GroupDatabase {
                     throw GroupFailure.unavailable("the replica took a snapshot while it was read")
                 }
                 return .reply(try reply(to: query, with: found))
-            case .changeLog(let read, let result):
+            case .page(let read, let result):
                 read.engine.release(read.version)
                 return .reply(try result.get())
             case .more(let cursor, let id, let result):

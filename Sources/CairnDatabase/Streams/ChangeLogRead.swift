@@ -5,7 +5,7 @@ import CairnQuery
 import CairnStorage
 
 /// A read for change streams, with all that its answer depends on, so that it can run on any thread.
-struct ChangeLogRead: Sendable {
+struct ChangeLogRead: PageRead {
     enum Subject: Sendable {
         /// A page of the log, which has all that it will ever have up to `resolved`.
         case log(EventsBody, resolved: Version, lost: Version)

@@ -43,7 +43,7 @@ extension GroupDatabase {
 
     private func deferring(_ read: ChangeLogRead, isLong: Bool = false) throws -> Evaluation {
         try engine.retain(read.version)
-        return Evaluation(.deferred(DeferredRead(.changeLog(read), isLong: isLong)))
+        return Evaluation(.deferred(DeferredRead(.page(read), isLong: isLong)))
     }
 
     /// Whether a reader that has got this answer may find more now. Only a leader knows.

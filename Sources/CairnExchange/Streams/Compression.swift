@@ -13,7 +13,7 @@ package enum Compression: String, CaseIterable, Sendable {
     }
 
     /// The one whose magic number the bytes begin with (RFC 1952 and RFC 8878).
-    init?(beginning bytes: ArraySlice<UInt8>) {
+    package init?(beginning bytes: ArraySlice<UInt8>) {
         if bytes.starts(with: [0x1F, 0x8B, 0x08]) {
             self = .gzip
         } else if bytes.starts(with: [0x28, 0xB5, 0x2F, 0xFD]) {
@@ -27,14 +27,19 @@ package enum Compression: String, CaseIterable, Sendable {
     static let gzipWindowBits: Int32 = 15 + 16
 
     /// One gzip member or zstd frame, with a checksum.
-    package func compress(_ bytes: [UInt8]) -> [UInt8] { self == .gzip ? Self.deflated(bytes) : Self.zstdFrame(bytes) }
+    ///
+    /// - Parameter level: from 1, the fastest; nil for the library's default.
+    package func compress(_ bytes: [UInt8], level: Int32? = nil) -> [UInt8] {
+        self == .gzip
+            ? Self.deflated(bytes, level ?? Z_DEFAULT_COMPRESSION) : Self.zstdFrame(bytes, level ?? ZSTD_CLEVEL_DEFAULT)
+    }
 
     // Safety: in both, the library is told the sizes of the two buffers, and has them only within the closures.
-    private static func deflated(_ bytes: [UInt8]) -> [UInt8] {
+    private static func deflated(_ bytes: [UInt8], _ level: Int32) -> [UInt8] {
         var stream = unsafe z_stream()
         return unsafe withUnsafeMutablePointer(to: &stream) { stream in
             let status = unsafe deflateInit2_(
-                stream, Z_DEFAULT_COMPRESSION, Z_DEFLATED, gzipWindowBits, 8, Z_DEFAULT_STRATEGY, ZLIB_VERSION,
+                stream, level, Z_DEFLATED, gzipWindowBits, 8, Z_DEFAULT_STRATEGY, ZLIB_VERSION,
                 Int32(unsafe MemoryLayout<z_stream>.size))
             precondition(status == Z_OK, "deflateInit2: \(status)")
             defer { unsafe deflateEnd(stream) }
@@ -50,10 +55,11 @@ package enum Compression: String, CaseIterable, Sendable {
         }
     }
 
-    private static func zstdFrame(_ bytes: [UInt8]) -> [UInt8] {
+    private static func zstdFrame(_ bytes: [UInt8], _ level: Int32) -> [UInt8] {
         let context = unsafe ZSTD_createCCtx()
         defer { unsafe ZSTD_freeCCtx(context) }
         unsafe ZSTD_CCtx_setParameter(context, ZSTD_c_checksumFlag, 1)
+        unsafe ZSTD_CCtx_setParameter(context, ZSTD_c_compressionLevel, level)
         return unsafe [UInt8](unsafeUninitializedCapacity: ZSTD_compressBound(bytes.count)) { output, count in
             let result = unsafe ZSTD_compress2(context, output.baseAddress, output.count, bytes, bytes.count)
             precondition(ZSTD_isError(result) == 0, "ZSTD_compress2: \(result)")

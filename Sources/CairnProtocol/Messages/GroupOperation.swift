@@ -96,6 +96,10 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
     case trimEvents = 39
     /// Keeps snapshots readable beyond the history. `SnapshotsBody`. The replica answers, leader or not.
     case keepSnapshots = 43
+    /// `BackupBody` → `BackupPage`, at the request's read version and whatever has become of the collection since.
+    case backup = 44
+    /// For the console. The node answers, whatever group is named: `{}` → how it is; `{kill}` ends that operation.
+    case overview = 45
     /// `InterruptBody`. The read ends with error 11601. The replica answers, leader or not.
     ///
     /// With `{sessions: {ids?, users?}}` the node answers, and ends what its clients have in those sessions.
@@ -111,7 +115,7 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
             true
         case .find, .getMore, .killCursors, .count, .distinct, .aggregate, .explain, .statistics, .validate,
             .members, .changes, .interrupt, .closeVersion, .stagedHorizon, .keepTransactions, .events, .pastEvents,
-            .keepSnapshots:
+            .keepSnapshots, .backup, .overview:
             false
         }
     }
@@ -130,7 +134,7 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
         switch self {
         case .getMore, .killCursors, .promiseReadVersion, .checkExecuted, .expireSessions, .members, .interrupt,
             .closeVersion, .commit, .outcome, .finish, .stagedHorizon, .forgetFinished, .keepTransactions, .record,
-            .events, .backfill, .pastEvents, .fileEvents, .trimEvents, .keepSnapshots:
+            .events, .backfill, .pastEvents, .fileEvents, .trimEvents, .keepSnapshots, .backup, .overview:
             true
         default: false
         }
@@ -158,7 +162,7 @@ extension GroupOperation {
     package var isForNodes: Bool {
         switch self {
         case .expireSessions, .expireDocuments, .closeVersion, .releaseIfEmpty, .forgetFinished, .pastEvents,
-            .fileEvents, .trimEvents:
+            .fileEvents, .trimEvents, .overview:
             true
         default: false
         }

@@ -3,7 +3,7 @@ import CairnBSON
 /// One change of one document, as a group's change log stores it and routers get it.
 ///
 /// `{k: kind, c: collection, e: epoch, ns, u: uuid, id, s?: session, n?: number, d?: description, b?: before,
-/// a?: after}`. The name is the one that the group knew then.
+/// a?: after, l?: true}`. The name is the one that the group knew then.
 package struct ChangeRecord: OperationBody {
     package enum Kind: Int32, Sendable {
         case insert = 1, update, replace, delete
@@ -24,8 +24,11 @@ package struct ChangeRecord: OperationBody {
         // Routers work out what happened to a collection from its entries before and after.
         let keepsImages = collection.id == .catalog || collection.keepsImages
         var (before, after) = (keepsImages ? old : nil, keepsImages || kind != .update ? new : nil)
-        if collection.id == .catalog, old != nil {
-            (before, after) = (before.map(Self.withoutLongOptions), after.map(Self.withoutLongOptions))
+        var hasNewLongOptions = false
+        if collection.id == .catalog, let old {
+            hasNewLongOptions = new.map { Self.longOptions(of: $0).bytes != Self.longOptions(of: old).bytes } ?? false
+            before = Self.withoutLongOptions(old)
+            if !hasNewLongOptions { after = after.map(Self.withoutLongOptions) }
         }
         let sizes = (before?.byteCount ?? 0) + (after?.byteCount ?? 0) + (description?.byteCount ?? 0)
         var builder = DocumentBuilder(capacity: 192 + sizes)
@@ -45,15 +48,22 @@ package struct ChangeRecord: OperationBody {
         if let description { builder.append("d", description) }
         if let before { builder.append("b", before) }
         if let after { builder.append("a", after) }
+        if hasNewLongOptions { builder.append("l", true) }
         document = builder.finish()
     }
 
-    /// An entry of the catalog without the options that may have megabytes. Only the event of its creation shows them.
+    /// The options of a collection that may have megabytes. A record has them only where they are new.
+    package static let longOptions: [BSONString] = ["validator", "pipeline", "comment"]
+
+    private static func longOptions(of entry: Document) -> Document {
+        entry["descriptor"]?.asDocument?["options"]?.asDocument?.keeping(longOptions) ?? Document()
+    }
+
     private static func withoutLongOptions(_ entry: Document) -> Document {
         guard let descriptor = entry["descriptor"]?.asDocument, let options = descriptor["options"]?.asDocument else {
             return entry
         }
-        let kept = options.removing("validator").removing("pipeline").removing("comment")
+        let kept = longOptions.reduce(options) { $0.removing($1.string) }
         guard kept.byteCount < options.byteCount else { return entry }
         return entry.replacing("descriptor", with: .document(descriptor.replacing("options", with: .document(kept))))
     }
@@ -69,4 +79,6 @@ package struct ChangeRecord: OperationBody {
     package var description: Document? { document["d"]?.asDocument }
     package var before: Document? { document["b"]?.asDocument }
     package var after: Document? { document["a"]?.asDocument }
+    /// Whether ``after`` is a whole entry of the catalog. Otherwise its ``longOptions`` are left out, and as before.
+    package var hasLongOptions: Bool { kind == .insert || document["l"]?.asBool == true }
 }

@@ -31,12 +31,12 @@ package struct UpdateDescription {
     private var path: [Step] = []
 
     /// - Parameter tree: the operators; nil to look as deep as the documents are.
-    /// - Returns: nil when the change cannot be told so, and is a replacement: fields have another order, or very many
-    ///   differ.
+    /// - Returns: nil when the change cannot be told so, and is a replacement: fields have another order, very many
+    ///   differ, or two paths read the same.
     /// - Complexity: the size of the documents, times the depth of what differs.
     static func of(_ old: Document, _ new: Document, guidedBy tree: UpdateTree?) -> Document? {
         var description = UpdateDescription()
-        return description.compare(old, new, tree) ? description.document : nil
+        return description.compare(old, new, tree) && description.hasDistinctPaths ? description.document : nil
     }
 
     /// The same where it is not known what the update was.
@@ -109,6 +109,12 @@ package struct UpdateDescription {
         guard !isDescribed else { return }
         entries.removeLast(entries.count - count)
         add(.updated(new), at: step)
+    }
+
+    /// False if a field whose name has a dot has changed together with the nested field of that path.
+    private var hasDistinctPaths: Bool {
+        guard entries.count > 1, entries.contains(where: { Self.isAmbiguous($0.path) }) else { return true }
+        return Set(entries.map { BSONString($0.path.map(\.text).joined(separator: ".")) }).count == entries.count
     }
 
     private var document: Document {

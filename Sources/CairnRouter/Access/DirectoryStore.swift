@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnBase
 import CairnProtocol
 import CairnSecurity
 
@@ -8,14 +9,14 @@ package struct DirectoryStore: CatalogClient {
 
     let catalog: Catalog
 
-    /// The directory with all changes that were stored before this call.
+    /// The directory with all changes that were stored before this call, or up to a version.
     ///
     /// - Parameters:
     ///   - patience: for each page, in nanoseconds.
     ///   - deadline: for all of them.
     /// - Returns: also the changes that it has taken in.
     package func read(
-        _ known: Directory, patience: UInt64, deadline: UInt64 = .max
+        _ known: Directory, at version: Version? = nil, patience: UInt64, deadline: UInt64 = .max
     ) async throws(QueryError) -> (Directory, [DirectoryChange]) {
         var directory = known
         var changes: [DirectoryChange] = []
@@ -26,7 +27,8 @@ package struct DirectoryStore: CatalogClient {
             )
             page.sort = ["_id": 1]
             let context = CommandContext(deadline: min(deadline, clock.nanoseconds + patience))
-            let reply = try await store.ask(.find, CatalogCollections.directory, body: page.document, context)
+            let reply = try await store.ask(
+                .find, CatalogCollections.directory, body: page.document, at: version, context)
             guard !reply.documents.isEmpty else { return (directory, changes) }
             var sliceBegan = clock.nanoseconds
             for document in reply.documents {

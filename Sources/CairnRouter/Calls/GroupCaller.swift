@@ -185,6 +185,16 @@ package final class GroupCaller {
         Attempt(caller: self, call: call, deadline: deadline) { _, _ in }.start()
     }
 
+    /// Puts one request that is for nodes to some others than the router's own.
+    ///
+    /// - Returns: for each the body of its reply, which is empty if it has refused; nil if it has not answered.
+    package func ask(nodes: [NodeID], _ request: GroupRequest, within nanoseconds: UInt64) async -> [Document?] {
+        let context = CommandContext(deadline: clock.nanoseconds + nanoseconds)
+        return await ask(nodes.map { GroupCall(.meta, request, at: $0) }, context).map { result in
+            if case .failure(.error) = result { Document() } else { try? result.get().body }
+        }
+    }
+
     /// Puts requests that are for nodes, and not for groups, to all nodes but the router's own.
     ///
     /// - Parameter purpose: what they are to do, for messages.

@@ -107,9 +107,9 @@ enum CatalogCollections {
         indexes: [IndexDescriptor(id: IndexID(1), name: "ns_1", key: ["ns": 1], isUnique: true)],
         placement: .single, chunks: ShardMap.whole(in: .meta))
 
-    /// `{_id: "collection", last: int64}`: the last number given to a collection.
+    /// `{_id: "collection", last: int64}`: the last number given to a collection. And the `BackupState`.
     static let counters = CollectionDescriptor(
-        id: CollectionID(2), uuid: [UInt8](repeating: 0, count: 15) + [2], database: "config", name: "counters",
+        id: BackupState.collection, uuid: [UInt8](repeating: 0, count: 15) + [2], database: "config", name: "counters",
         placement: .single, chunks: ShardMap.whole(in: .meta))
 
     /// One document, the ``ClusterLayout``; none as long as it is what the configuration says.

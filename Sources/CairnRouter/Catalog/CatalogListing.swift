@@ -47,22 +47,26 @@ struct CatalogSelection {
 
 extension CatalogStore {
     /// Entries in the order of their names, as they were at one moment unless reading outlasts the groups' history.
-    func entries(_ selection: CatalogSelection, _ context: CommandContext) async throws(QueryError) -> [CatalogEntry] {
+    ///
+    /// - Parameter moment: the one version to read them at, or to fail.
+    func entries(
+        _ selection: CatalogSelection, at moment: Version? = nil, _ context: CommandContext
+    ) async throws(QueryError) -> [CatalogEntry] {
         var entries: [CatalogEntry] = []
         var last: Value?
-        var version: Version?
+        var version = moment
         while true {
             // By name instead of by cursor, which would die with the leader.
             let reply: GroupReply
             do throws(QueryError) {
                 let page = selection.page(after: last).document
                 reply = try await ask(.find, CatalogCollections.collections, body: page, at: version, context)
-            } catch  where error.code == .snapshotTooOld && version != nil {
+            } catch  where error.code == .snapshotTooOld && version != nil && moment == nil {
                 version = nil
                 continue
             }
             guard let name = reply.documents.last?["ns"] else { return entries }
-            (last, version) = (name, CursorReply(reply.body).version)
+            (last, version) = (name, moment ?? CursorReply(reply.body).version)
             var sliceBegan = clock.nanoseconds
             for document in reply.documents {
                 entries.append(try CatalogEntry(document))

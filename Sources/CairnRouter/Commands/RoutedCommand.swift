@@ -20,7 +20,7 @@ package final class RoutedCommand: Sendable {
         self.run = run
     }
 
-    package static let all = reads + writes + collections + indexes + reports + transactions
+    package static let all = reads + writes + collections + indexes + reports + transactions + backups
 
     private static let byName = Dictionary(
         uniqueKeysWithValues: all.flatMap { command in

@@ -161,36 +161,47 @@ final class ChangeFeed {
     /// The next changes, as far as all groups have answered.
     func take() -> [Change] {
         var changes: [Change] = []
-        var frontier = sources.lazy.map(\.read).min() ?? position
-        let holding = sources.filter { !$0.records.isEmpty }
-        var steps = 0
-        while let source = holding.lazy.filter({ !$0.records.isEmpty }).min(by: Self.isBefore),
-            source.records[0].position <= frontier
-        {
-            guard steps < Self.changesAtOnce else {
-                notify()
-                return changes
-            }
-            let (place, record) = source.records.removeFirst()
-            steps += 1 + record.document.byteCount >> 12
-            let isNew = place > position
-            if isNew { position = place }
-            if source.group != .meta {
+        merge { source, place, record, isNew in
+            guard source.group == .meta else {
                 if let change = catalog.origin(of: record).flatMap({ Change(record, at: place, of: $0) }) {
                     changes.append(change)
                 }
-                continue
+                return
             }
             let step = CatalogEvents.Step(record)
             if let change = change(record, step, at: place, in: source), isNew { changes.append(change) }
             for group in step.new.map(groupsNeeded) ?? [] where !sources.contains(where: { $0.group == group }) {
                 sources.append(Source(group, after: position))
-                frontier = min(frontier, position)
             }
-            steps += 10
+        }
+        return changes
+    }
+
+    /// The same as the groups have recorded them.
+    func takeRecords() -> [(position: ChangePosition, record: ChangeRecord)] {
+        var records: [(position: ChangePosition, record: ChangeRecord)] = []
+        merge { _, place, record, isNew in if isNew { records.append((place, record)) } }
+        return records
+    }
+
+    /// Gives `body` the next records in order. Those of the catalog from before the feed's beginning are not new.
+    private func merge(_ body: (Source, ChangePosition, ChangeRecord, _ isNew: Bool) -> Void) {
+        var frontier = sources.lazy.map(\.read).min() ?? position
+        let (holding, sourceCount) = (sources.filter { !$0.records.isEmpty }, sources.count)
+        var steps = 0
+        while let source = holding.lazy.filter({ !$0.records.isEmpty }).min(by: Self.isBefore),
+            source.records[0].position <= frontier
+        {
+            guard steps < Self.changesAtOnce else { return notify() }
+            let (place, record) = source.records.removeFirst()
+            steps += (source.group == .meta ? 11 : 1) + record.document.byteCount >> 12
+            let isNew = place > position
+            if isNew { position = place }
+            body(source, place, record, isNew)
+            // Nothing is known yet of a group that has just been added.
+            if sources.count > sourceCount { frontier = min(frontier, position) }
         }
         position = max(position, frontier)
-        return changes
     }
 
     private static func isBefore(_ left: Source, _ right: Source) -> Bool {

@@ -104,8 +104,10 @@ final class Snapshots: RouterPart {
     }
 
     /// Has all replicas keep the snapshots that are about to outlast the history.
-    func tick() {
-        let versions = open.due(now: clock.nanoseconds)
+    func tick() { keep(open.due(now: clock.nanoseconds)) }
+
+    /// Has all replicas keep these versions for the time of a lease.
+    func keep(_ versions: [Version]) {
         guard !versions.isEmpty, caller.level >= .safeguards else { return }
         let request = GroupRequest(.keepSnapshots, collection: .system, body: SnapshotsBody(versions).document)
         let calls = layout.groups.flatMap { group in group.voters.map { GroupCall(group.id, request, at: $0) } }

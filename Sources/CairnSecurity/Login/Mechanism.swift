@@ -23,14 +23,14 @@ package enum Mechanism: String, CaseIterable, Sendable {
 
     // Safety, for all of these: OpenSSL reads as many bytes as it is told, and writes one digest.
 
-    func hash(_ bytes: [UInt8]) -> [UInt8] {
+    package func hash(_ bytes: [UInt8]) -> [UInt8] {
         var digest = [UInt8](repeating: 0, count: byteCount)
         let status = unsafe EVP_Digest(bytes, bytes.count, &digest, nil, function, nil)
         precondition(status == 1, "OpenSSL has no digest for \(rawValue)")
         return digest
     }
 
-    func sign(_ bytes: [UInt8], key: [UInt8]) -> [UInt8] {
+    package func sign(_ bytes: [UInt8], key: [UInt8]) -> [UInt8] {
         var digest = [UInt8](repeating: 0, count: byteCount)
         let isMade = unsafe HMAC(function, key, Int32(key.count), bytes, bytes.count, &digest, nil) != nil
         precondition(isMade, "OpenSSL has no HMAC for \(rawValue)")

@@ -6,7 +6,7 @@ import HummingbirdCore
 import Logging
 import NIOCore
 
-/// The node's page and its endpoints for probes, metrics and fault injection.
+/// The node's console and its endpoints for probes, metrics and fault injection.
 struct AdminEndpoint: Sendable {
     let node: Node
 
@@ -33,18 +33,17 @@ struct AdminEndpoint: Sendable {
                 status: reason == nil ? .ok : .serviceUnavailable, headers: [.contentType: "text/plain"],
                 body: .init(byteBuffer: ByteBuffer(string: "\(reason ?? "ready")\n")))
         }
-        router.get("/metrics") { _, context in
-            try requireKnown(context)
+        let console = ConsoleRoutes(node)
+        router.get("/metrics") { request, context in
+            guard console.viewer(of: request, context).mayMonitor else {
+                throw HTTPError(
+                    .forbidden, message: "ask from the node's machine, or with a certificate of 'cairn cert client'")
+            }
             return Response(
                 status: .ok, headers: [.contentType: "text/plain; version=0.0.4"],
                 body: .init(byteBuffer: ByteBuffer(string: await MetricsPage.text(of: node))))
         }
-        router.get("/") { _, context in
-            try requireKnown(context)
-            return Response(
-                status: .ok, headers: [.contentType: "text/html; charset=utf-8"],
-                body: .init(byteBuffer: ByteBuffer(string: await StatusPage.html(of: node))))
-        }
+        console.add(to: router)
         if let secret = node.shared.configuration.partitionSecret { addPartitions(to: router, behind: secret) }
         let address = node.shared.configuration.address.http
         let door = TLSDoor(.http, node.shared)
@@ -72,15 +71,6 @@ struct AdminEndpoint: Sendable {
             node.barrier.set(.init())
             return .ok
         }
-    }
-
-    /// A node that requires users shows itself to its own machine, and to who has a certificate of its authority.
-    private func requireKnown(_ context: Context) throws {
-        guard node.shared.users.mode == .require, !context.channel.isLocal,
-            node.shared.tls.certificate(of: context.channel) == nil
-        else { return }
-        throw HTTPError(
-            .forbidden, message: "ask from the node's machine, or with a certificate of 'cairn cert client'")
     }
 
     private func require(_ secret: PartitionSecret, in request: Request, _ context: Context) throws {

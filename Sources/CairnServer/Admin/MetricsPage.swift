@@ -92,6 +92,7 @@ enum MetricsPage {
         page.add(
             "cairn_storage_replaced_bytes", .gauge,
             "Bytes of tables that the originals of spread collections keep, for 11 minutes.", replaced.reduce(0, +))
+        BackupStatus.append(BackupStatus(of: shared), to: &page)
         await SizeMetrics(of: node).append(to: &page)
         await addTransactions(of: node, to: &page)
         await StreamMetrics(of: node).append(to: &page, node.shared.configuration)

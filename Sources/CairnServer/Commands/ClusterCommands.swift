@@ -50,6 +50,9 @@ enum ClusterCommands {
         reply.append(
             "transactions", .array(BSONArray(held.sorted { rank($0) > rank($1) }.prefix(100).map { .document($0) })))
         if !shared.warnings.isEmpty { reply.append("warnings", .array(BSONArray(shared.warnings.map { .text($0) }))) }
+        if let backup = BackupStatus(of: shared).flatMap({ try? BSONEncoder().encode($0) }) {
+            reply.append("backup", .document(backup))
+        }
         if let levels = node.member?.peers.levels {
             reply.append("level", .int32(Int32(levels.level.rawValue)))
             reply.append("newestLevel", .int32(Int32(shared.configuration.newestLevel.rawValue)))

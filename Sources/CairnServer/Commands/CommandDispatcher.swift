@@ -40,6 +40,7 @@ final class CommandDispatcher {
     func everySecond() {
         clusterTime.followWallClock()
         router.tick()
+        profiler.everySecond()
     }
 
     /// The times that a reply lacks.

@@ -82,6 +82,7 @@ struct CommandTable: Sendable {
                 nil
             ),
             (routed(RoutedCommand.collections), .collection), (routed(RoutedCommand.indexes), .index),
+            (routed(RoutedCommand.backups), .server),
         ]
         commands = lists.flatMap { list, kind in list.map { (command: $0, kind: kind) } }.enumerated().map {
             number, entry in

@@ -20,6 +20,7 @@ public enum ConfigurationLoader {
         "storage.tablet-wal", "storage.reader-threads",
         "storage.compaction-bytes-per-second", "storage.ttl-sleep-seconds", "storage.history-seconds",
         "change-streams.record", "change-streams.keep-seconds", "change-streams.keep-bytes",
+        "backup.to", "backup.every-seconds", "backup.keep-seconds",
         "encryption.key-file", "encryption.key", "encryption.key-command",
         "encryption.previous-key-file", "encryption.previous-key", "encryption.previous-key-command",
         "security.users", "security.iterations", "security.tls", "security.peers", "security.certificate",
@@ -127,6 +128,9 @@ public enum ConfigurationLoader {
         if let value = try reader.word("change-streams.record") {
             result.changeRecording = try RecordingMode(parsing: value)
         }
+        result.backup.destination = try reader.string("backup.to")
+        if let value = try reader.integer("backup.every-seconds") { result.backup.everySeconds = value }
+        if let value = try reader.integer("backup.keep-seconds") { result.backup.keepSeconds = value }
         result.encryption = try masterKey("key", reader)
         result.previousEncryption = try masterKey("previous-key", reader)
         if result.encryption == nil, result.previousEncryption != nil {

@@ -162,6 +162,7 @@ public struct NodeConfiguration: Sendable {
     var partitionSecret: PartitionSecret?
     /// Deliberate bugs, for tests of the tests; see `CAIRN_DEFECT`.
     package var defects = Defects()
+    public var backup = BackupConfiguration()
     /// Where the master key comes from; nil leaves data in the clear.
     public var encryption: EncryptionSource?
     /// The master key before that one. A folder that still has it gets the new one when it is opened.
@@ -210,6 +211,7 @@ public struct NodeConfiguration: Sendable {
             if !holds { throw ConfigurationError(key: key, problem: problem, fix: fix) }
         }
         try check(!dataDirectory.isEmpty, "node.data", "no data folder is named", "name one, or pass --data DIR")
+        try backup.validate(dataDirectory: dataDirectory)
         try check(
             (10...60_000).contains(longTurnMilliseconds), "log.long-turn-ms",
             "\(longTurnMilliseconds) is not in 10...60000", "leave it out")

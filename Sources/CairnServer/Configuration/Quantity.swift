@@ -1,10 +1,10 @@
 /// A number as people write it into a setting: `256MiB`, `100 ms`, `1.5s`.
-enum Quantity {
+package enum Quantity {
     private static let bytes: KeyValuePairs<String, Double> = [
         "B": 1, "kB": 1e3, "MB": 1e6, "GB": 1e9, "TB": 1e12, "KiB": 0x1p10, "MiB": 0x1p20, "GiB": 0x1p30, "TiB": 0x1p40,
     ]
     private static let milliseconds: KeyValuePairs<String, Double> = [
-        "ms": 1, "s": 1e3, "m": 6e4, "min": 6e4, "h": 36e5,
+        "ms": 1, "s": 1e3, "m": 6e4, "min": 6e4, "h": 36e5, "d": 864e5,
     ]
 
     /// The units that the name of a key allows, and how many of the smallest make one of the key's own.
@@ -15,7 +15,7 @@ enum Quantity {
     }
 
     /// - Returns: the number in the key's unit; nil when the text is no whole number of them.
-    static func parse(_ text: String, for key: String) -> Int? {
+    package static func parse(_ text: String, for key: String) -> Int? {
         if let number = Int(text) { return number }
         let digits = text.prefix { $0.isNumber || $0 == "." }
         let unit = text[digits.endIndex...].filter { !$0.isWhitespace }.lowercased()

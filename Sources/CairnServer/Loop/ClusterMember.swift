@@ -13,6 +13,8 @@ final class ClusterMember {
     let peers: PeerNetwork
     let platform: LoopPlatform
     let runtime: NodeRuntime
+    /// What the ``BackupService`` reads, on the loop that it uses.
+    var archiveFeed: ArchiveFeed?
     private let transport: NodeTransport
     /// The joint reader holds it weakly.
     private let localReplicas: LoopReplicas

@@ -65,6 +65,7 @@ actor NodeLoop: LoopActor {
         options.queryMemory = shared.queryMemory
         options.stageMemory = shared.stageMemory
         options.shardAtBytes = UInt64(shared.configuration.spreadAtBytes)
+        options.isDataEncrypted = shared.configuration.encryption != nil
         let router = Router(
             layout: shared.layout, gateway: makeGateway(self), clock: clock, options: options,
             workers: LoopWorkers(shared.workers, eventLoop: eventLoop, clock: clock)

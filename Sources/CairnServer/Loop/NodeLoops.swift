@@ -49,6 +49,11 @@ extension [NodeLoop] {
                 answer(.reply(GroupReply()))
             }
         }
+        if request.operation == .overview {
+            return self[0].spawn { [self] _ in
+                answer(.reply(GroupReply(body: await NodeOverview.answer(request.body, on: self))))
+            }
+        }
         home(of: group).onLoop {
             $0.replicas.execute(request, in: group) { result in
                 switch result {

@@ -1,7 +1,7 @@
 /// How long each command took on one event loop, and how often it failed, for `/metrics`.
 struct CommandLatencies: Sendable {
     /// The upper ends of all buckets but the last.
-    private static let boundsInMicroseconds: [Int64] = [
+    static let boundsInMicroseconds: [Int64] = [
         100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000,
         10_000_000, 60_000_000,
     ]
@@ -22,6 +22,17 @@ struct CommandLatencies: Sendable {
         tallies[command.number].buckets[bucket] += 1
         tallies[command.number].microseconds += microseconds
         if hasFailed { tallies[command.number].failures += 1 }
+    }
+
+    /// The sums over the commands that go to the data and do not wait on purpose.
+    func totals(in table: CommandTable) -> (buckets: [Int], failures: Int) {
+        let counted = table.commands.filter { $0.isRouted && $0.specification.kind != .getmore }.map {
+            tallies[$0.number]
+        }
+        return (
+            (0...Self.boundsInMicroseconds.count).map { bucket in counted.reduce(0) { $0 + Int($1.buckets[bucket]) } },
+            counted.reduce(0) { $0 + Int($1.failures) }
+        )
     }
 
     /// Adds the sums over all loops. A command that nobody has given has no samples.

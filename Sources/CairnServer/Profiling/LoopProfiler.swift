@@ -26,6 +26,7 @@ struct SecondQuota {
 final class LoopProfiler {
     private(set) var collectionUses = CollectionUses()
     private(set) var latencies: CommandLatencies
+    private(set) var history = ActivityHistory()
 
     private let router: Router
     private let shared: NodeShared
@@ -40,6 +41,10 @@ final class LoopProfiler {
     init(_ router: Router, _ shared: NodeShared, _ clock: LoopClock, loops: [NodeLoop]) {
         (self.router, self.shared, self.clock, self.loops) = (router, shared, clock, loops)
         latencies = CommandLatencies(shared.commands)
+    }
+
+    func everySecond() {
+        history.tick(seconds: Int(clock.wallMilliseconds / 1_000)) { latencies.totals(in: shared.commands) }
     }
 
     /// After a command that has succeeded: a collection that is made again under a dropped one's name counts from 0.
@@ -81,6 +86,7 @@ final class LoopProfiler {
         if shared.configuration.redactsLog == true { record = OperationRecord.redacted(record) }
         guard shared.profiler.add(record, of: request.database, interest) else { return }
         if !shared.logsValues { record = OperationRecord.redacted(record) }
+        shared.profiler.remember(slow: record)
         var metadata: Logger.Metadata = [
             "ns": "\(request.recordedNamespace(specification))", "durationMillis": "\(elapsed / 1_000_000)",
             "planSummary": "\(record["planSummary"]?.stringValue ?? "-")",

@@ -44,6 +44,7 @@ final class Profiler: Sendable {
     fileprivate struct State {
         var settings = Settings()
         var profiles: [String: Profile] = [:]
+        var slow: Deque<Document> = []
     }
 
     private let state = Mutex(State())
@@ -80,6 +81,16 @@ final class Profiler: Sendable {
         }
         if interest.isRecorded { state.withLock { $0.profiles[database]?.add(record) } }
         return interest.isLogged
+    }
+
+    /// The records of the last operations that were logged, as the log has them, for the console.
+    var slowOperations: [Document] { state.withLock { Array($0.slow) } }
+
+    func remember(slow record: Document) {
+        state.withLock { state in
+            state.slow.append(record)
+            if state.slow.count > NodeOverview.operationsMax { state.slow.removeFirst() }
+        }
     }
 
     /// The entries of a database's profile, oldest first.

@@ -33,6 +33,7 @@ final class ClientConnection {
 
     let id: ConnectionID
     let channel: any Channel
+    private let eventLoop: any EventLoop
     var login = Login()
     /// Messages that came while an earlier one was being answered: answers keep the order of requests.
     private(set) var waiting: Deque<ArraySlice<UInt8>> = []
@@ -92,7 +93,9 @@ final class ClientConnection {
         let startedAt: NIODeadline
     }
 
-    init(id: ConnectionID, channel: any Channel) {
+    /// - Parameter eventLoop: the loop that answers, where that is not the channel's: for a command of the console.
+    init(id: ConnectionID, channel: any Channel, on eventLoop: (any EventLoop)? = nil) {
+        self.eventLoop = eventLoop ?? channel.eventLoop
         self.id = id
         self.channel = channel
     }
@@ -188,7 +191,7 @@ final class ClientConnection {
         await withCheckedContinuation { continuation in
             // Asked here and not earlier, because the way here may lead over an executor's queue.
             guard isWanted(), !isClosed else { return continuation.resume() }
-            let timer = channel.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(milliseconds), wake)
+            let timer = eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(milliseconds), wake)
             sleeper = (isForTopology, timer, continuation)
         }
     }

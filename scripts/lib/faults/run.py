@@ -204,6 +204,7 @@ class Run:
         outcome, cluster = self.outcome, self.cluster
         self.note(f"{outcome.nodes} nodes start; their folder is {self.folder}")
         cluster.start()
+        os.environ[workloads.backups.PLACE] = str(self.folder / "backups")
         with MongoClient(cluster.uri) as client:
             for task in self.workloads.values():
                 task.prepare(client[workload.DATABASE])

@@ -1,5 +1,5 @@
 """All workloads; importing this enters them in `workload.REGISTRY`."""
 
 from faults.workloads import (  # noqa: F401
-    banks, bulks, counters, cursors, indexed, large_requests, lists, queues, registers, retries, rotations, sets,
-    swift_client, transactions, uniques, watchers)
+    backups, banks, bulks, counters, cursors, indexed, large_requests, lists, queues, registers, retries, rotations,
+    sets, swift_client, transactions, uniques, watchers)

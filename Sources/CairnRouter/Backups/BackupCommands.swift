@@ -1,0 +1,32 @@
+import CairnBSON
+import CairnSecurity
+
+extension RoutedCommand {
+    /// What `cairn backup` and `cairn restore` ask of a cluster. Each may be repeated.
+    package static let backups: [RoutedCommand] = [
+        RoutedCommand(
+            CommandSpecification(
+                [CommandField("cairnBackup")],
+                help: "chooses a version for a backup, and lists the catalog and the users at it", effect: .administers,
+                access: .cluster([.readBackupFile]), traits: [.adminOnly, .unprofiled])
+        ) { (router, command) throws(QueryError) in try await router.backups.begin(command) },
+        RoutedCommand(
+            CommandSpecification(
+                [
+                    CommandField("cairnBackupPage", .object), CommandField("collection", .long),
+                    CommandField("group", .long), CommandField("version", .long),
+                ],
+                help: "returns what a group had of a collection at a backup's version", effect: .reads,
+                access: .cluster([.readBackupFile]), traits: [.adminOnly, .unprofiled])
+        ) { (router, command) throws(QueryError) in try await router.backups.page(command) },
+        RoutedCommand(
+            CommandSpecification(
+                [CommandField("cairnBackupState", .object)],
+                help: "notes how backups have gone, and returns all that is noted", effect: .reads,
+                access: .rule {
+                    $0.rights.allow(onCluster: [.readBackupFile]) || $0.rights.allow(onCluster: [.applyOps])
+                },
+                traits: [.adminOnly, .unprofiled])
+        ) { (router, command) throws(QueryError) in try await router.backups.state(command) },
+    ]
+}
