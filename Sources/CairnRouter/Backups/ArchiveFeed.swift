@@ -17,7 +17,7 @@ package final class ArchiveFeed: CatalogClient {
         case dropped(CollectionID)
         /// All roles and users. They are looked at once for each call of ``ArchiveFeed/next()``.
         case users([Document])
-        /// Its version was reached at this earlier time of the wall clock. Versions run ahead after a change of leaders.
+        /// Its version was reached at this earlier time. Versions run ahead after a change of leaders.
         case clock(milliseconds: Int64)
     }
 

@@ -57,7 +57,7 @@ struct ClusterHealth {
                 grave: true, "no leader in \(list(leaderless, "group")), whose data cannot be used",
                 silent.isEmpty
                     ? "An election takes a second or two. If it lasts, read the nodes' logs."
-                    : "Start \(list(silent, "node")), or mend the network. If they are gone for good, see the page Recovering."
+                    : "Start \(list(silent, "node")), or mend the network. After a loss, see the page Recovering."
             )
         } else if !silent.isEmpty {
             find(

@@ -7,8 +7,10 @@ enum ConsoleAssets {
     ]
 
     private static let icon = """
-        <svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 24 24"><ellipse cx="12" cy="19" rx="10" ry="4" fill="#5b7083"/>
-        <ellipse cx="11.5" cy="11.3" rx="7" ry="3.2" fill="#7f93a5"/><ellipse cx="12.5" cy="5" rx="4.2" ry="2.6" fill="#e08a3c"/></svg>
+        <svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 24 24">
+        <ellipse cx="12" cy="19" rx="10" ry="4" fill="#5b7083"/>
+        <ellipse cx="11.5" cy="11.3" rx="7" ry="3.2" fill="#7f93a5"/>
+        <ellipse cx="12.5" cy="5" rx="4.2" ry="2.6" fill="#e08a3c"/></svg>
         """
 
     /// Renews the overview by sections. One with the keyboard's focus, a selection or the pointer on a button stays,
@@ -22,8 +24,8 @@ enum ConsoleAssets {
             const page = new DOMParser().parseFromString(await answer?.text().catch(() => "") ?? "", "text/html");
             for (const fresh of page.querySelectorAll("section[id]")) {
               const old = document.getElementById(fresh.id);
-              const isInUse = old?.querySelector(":focus, button:hover") || old && getSelection().containsNode(old, true)
-                && !getSelection().isCollapsed;
+              const isInUse = old?.querySelector(":focus, button:hover")
+                || old && !getSelection().isCollapsed && getSelection().containsNode(old, true);
               if (old && !isInUse && !old.isEqualNode(fresh)) old.replaceWith(fresh);
             }
           }
@@ -59,7 +61,7 @@ enum ConsoleAssets {
         :focus-visible { outline: 2px solid var(--accent); outline-offset: 2px; }
         code, pre, textarea, .query input { font: 13px/1.5 ui-monospace, monospace; }
         pre { margin: 0; white-space: pre-wrap; overflow-wrap: anywhere; }
-        .brand { display: flex; gap: .4em; align-items: center; color: var(--text); font-weight: 700; font-size: 1.15em; }
+        .brand { display: flex; gap: .4em; align-items: center; color: inherit; font: bold 1.15em system-ui; }
         .account { margin-left: auto; }
         .quiet { color: var(--quiet); font-weight: 400; }
         .unseen { position: absolute; clip-path: inset(50%); }
@@ -81,7 +83,8 @@ enum ConsoleAssets {
         th { color: var(--quiet); font-size: .85em; font-weight: 600; }
         tr + tr { border-top: 1px solid var(--rule); }
         .n { text-align: right; font-variant-numeric: tabular-nums; }
-        .long { min-width: 18em; white-space: normal; overflow-wrap: anywhere; }
+        .long { width: 55%; min-width: 18em; white-space: normal; overflow-wrap: anywhere; }
+        .wrapped { white-space: normal; font-size: .85em; }
         .plots, .tiles { display: grid; gap: .7em; grid-template-columns: repeat(auto-fit, minmax(19em, 1fr)); }
         .tiles { grid-template-columns: repeat(auto-fill, minmax(13em, 1fr)); }
         .tiles a { display: flex; justify-content: space-between; gap: 1em; overflow-wrap: anywhere; }
@@ -105,7 +108,8 @@ enum ConsoleAssets {
         details { flex-basis: 100%; }
         summary { width: fit-content; color: var(--quiet); font-size: .85em; cursor: pointer; }
         input, textarea, button {
-          padding: .4em .7em; border: 1px solid var(--rule); border-radius: 6px; background: var(--page); color: var(--text);
+          padding: .4em .7em; border: 1px solid var(--rule); border-radius: 6px;
+          background: var(--page); color: var(--text);
         }
         input, textarea { width: 100%; }
         button { font: inherit; padding: .25em .9em; cursor: pointer; }

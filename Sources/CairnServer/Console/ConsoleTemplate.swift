@@ -24,7 +24,7 @@ enum ConsoleTemplate: CaseIterable {
         </head><body><header>
         <a class="brand" href="/"><img src="/cairn.svg" alt="" width="24" height="24">Cairn</a>
         <span class="quiet">{{clusterName}}</span>
-        <span id="stale" class="pill bad" role="alert" hidden>This node does not answer; the page is not up to date</span>
+        <span id="stale" class="pill bad" role="alert" hidden>This node does not answer; the page is old</span>
         <span class="account">
         {{#user}}<form method="post" action="/logout">{{user}} <button>Log out</button></form>{{/user}}
         {{#mayLogIn}}<a href="/login">Log in</a>{{/mayLogIn}}
@@ -53,7 +53,8 @@ enum ConsoleTemplate: CaseIterable {
         {{#cluster}}<section id="nodes"><h2>Nodes</h2><div class="card"><table>
         <tr><th>Node</th><th>Clients at</th><th>State</th><th class="n">Leads</th><th class="n">Connections</th>
         <th class="n">Memory</th><th class="n">Disk free</th><th class="n">Up for</th><th class="n">Release</th></tr>
-        {{#nodes}}<tr><td>{{id}}</td><td><code>{{address}}</code></td><td><span class="pill {{level}}">{{state}}</span></td>
+        {{#nodes}}<tr><td>{{id}}</td><td><code>{{address}}</code></td>
+        <td><span class="pill {{level}}">{{state}}</span></td>
         <td class="n">{{leads}}</td><td class="n">{{connections}}</td><td class="n">{{memory}}</td>
         <td class="n">{{free}}</td><td class="n">{{uptime}}</td><td class="n">{{version}}</td></tr>{{/nodes}}
         </table></div></section>
@@ -70,7 +71,7 @@ enum ConsoleTemplate: CaseIterable {
 
     private static let databases = """
         <section id="databases"><h2>Databases</h2>
-        {{^mayBrowse}}<p class="quiet">Data and operations are shown to users who have <a href="/login">logged in</a>.</p>
+        {{^mayBrowse}}<p class="quiet"><a href="/login">Log in</a> to see data and operations.</p>
         {{/mayBrowse}}
         {{#databasesFailure}}<p class="quiet">They cannot be listed: {{databasesFailure}}</p>{{/databasesFailure}}
         <div class="tiles">{{#databases}}
@@ -96,15 +97,16 @@ enum ConsoleTemplate: CaseIterable {
         {{#hasSlow}}<div class="card"><table>
         <tr><th>At (UTC)</th><th class="n">Took</th><th>Node</th><th>On</th><th>Command</th><th>Plan</th></tr>
         {{#slow}}<tr><td>{{ended}}</td><td class="n">{{time}}</td><td>{{node}}</td><td>{{namespace}}</td>
-        <td class="long"><code>{{command}}</code></td><td>{{plan}}</td></tr>{{/slow}}
+        <td class="long"><code>{{command}}</code></td><td class="wrapped">{{plan}}</td></tr>{{/slow}}
         </table></div>{{/hasSlow}}</section>{{/operations}}
         """
 
     private static let backupsAndGroups = """
         {{#cluster}}<section id="backups"><h2>Backups</h2>
-        {{#backup}}<p>{{summary}}.{{#isScheduled}} They go to <code>{{destination}}</code>.{{/isScheduled}}</p>{{/backup}}
-        {{^backup}}<p class="quiet">There is none. Set <code>backup.to</code>, or run <code>cairn backup create</code>.</p>
-        {{/backup}}</section>
+        {{#backup}}<p>{{summary}}.{{#isScheduled}} They go to <code>{{destination}}</code>.{{/isScheduled}}</p>
+        {{/backup}}
+        {{^backup}}<p class="quiet">There is none. Set <code>backup.to</code>, or run
+        <code>cairn backup create</code>.</p>{{/backup}}</section>
         <section id="groups"><h2>Raft groups <span class="quiet">{{groupCount}}</span></h2><div class="card"><table>
         <tr><th>Group</th><th>Leader</th><th>Replicas</th><th class="n">Term</th><th class="n">Committed</th>
         <th class="n">Lag</th><th class="n">Log</th></tr>
@@ -118,7 +120,8 @@ enum ConsoleTemplate: CaseIterable {
     private static let collections = """
         <h1><a href="/">Overview</a> / {{db}}</h1>\(failure)
         {{#pager}}<div class="card"><table>
-        <tr><th>Collection</th><th class="n">Documents</th><th class="n">Size</th><th>Placement</th><th>Indexes</th></tr>
+        <tr><th>Collection</th><th class="n">Documents</th><th class="n">Size</th><th>Placement</th>
+        <th>Indexes</th></tr>
         {{#collections}}<tr><td><a href="{{link}}">{{name}}</a></td><td class="n">{{documents}}</td>
         <td class="n">{{size}}</td><td>{{placement}}</td><td class="long">
         {{#indexes}}<span class="pill">{{index}} <span class="quiet">{{bytes}}</span></span> {{/indexes}}</td></tr>
@@ -168,7 +171,8 @@ enum ConsoleTemplate: CaseIterable {
         <code>security.tls</code>, or ask from the node's machine, such as through an SSH tunnel.</p>{{/isSafe}}
         {{#isSafe}}<form class="query card" method="post" action="/login">
         <label class="wide">User <input name="user" autocomplete="username" required autofocus></label>
-        <label class="wide">Password <input name="password" type="password" autocomplete="current-password" required></label>
+        <label class="wide">Password
+        <input name="password" type="password" autocomplete="current-password" required></label>
         <label class="wide">The user's database <input name="db" value="admin" required></label>
         <button class="main">Log in</button></form>{{/isSafe}}{{/hasUsers}}</div>
         """

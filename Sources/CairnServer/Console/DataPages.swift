@@ -166,8 +166,8 @@ struct DataPages {
 
     private static func text(of document: Document, bytesMax: Int) -> String {
         guard document.byteCount > bytesMax else { return DocumentText.text(of: .document(document)) }
-        return
-            "\(ExtendedJSON.beginning(of: document, bytesMax: 2_000))\n(the beginning of \(ConsolePage.size(Value(document.byteCount))))"
+        let size = ConsolePage.size(Value(document.byteCount))
+        return ExtendedJSON.beginning(of: document, bytesMax: 2_000) + "\n(the beginning of \(size))"
     }
 
     // MARK: - A document

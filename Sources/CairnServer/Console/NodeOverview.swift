@@ -45,7 +45,7 @@ struct NodeOverview: Codable, Sendable {
         }
     }
 
-    static let operationsMax = 20
+    static let operationsMax = 10
 
     let version: String
     let uptimeSeconds: Int

@@ -34,7 +34,7 @@ final class SourceChanges {
             where error.code == .changeStreamHistoryLost
         {
             throw TransferError(
-                "MongoDB's oplog no longer has the changes since the migration stopped: drop what was copied, and begin "
+                "MongoDB's oplog has lost changes since the migration stopped: drop what was copied, and begin "
                     + "anew with --restart")
         }
         var batch = Batch()

@@ -82,7 +82,7 @@ struct ArchiveEvent: Sendable {
         case update(Value, by: Document, in: Binary)
         /// `in: UUID, delete: ID`
         case delete(Value, in: Binary)
-        /// `collection: DEFINITION, whole: BOOL`. Unless it is whole, its validator, pipeline and comment are as before.
+        /// `collection: DEFINITION, whole: BOOL`. Unless it is whole, its long options are as before.
         case collection(CollectionDefinition, isWhole: Bool)
         /// `dropped: ID`, by the collection's number.
         case dropped(Int64)

@@ -67,7 +67,7 @@ package struct Repository: Sendable, CustomStringConvertible {
             }
             guard let opened = keys.previous.flatMap({ ObjectCipher(locked: locked, with: $0) }) else {
                 throw TransferError(
-                    "the backups at \(store) have another master key; to change it, give the old one as the previous key"
+                    "the backups at \(store) have another master key; to change it, give that as the previous key"
                 )
             }
             (cipher, label.key) = (opened, Binary(opened.locked(with: master)))

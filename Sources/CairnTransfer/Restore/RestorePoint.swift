@@ -70,8 +70,8 @@ package struct RestorePoint: Sendable {
         let end = chain.last?.span.to ?? manifest.version
         if let wanted, wanted.milliseconds > end.milliseconds {
             throw TransferError(
-                "\(repository) cannot bring back \(timeText(wanted.milliseconds)): the last moment before it that it has "
-                    + "is \(timeText(end.milliseconds)); 'cairn backup list' shows all")
+                "\(repository) cannot bring back \(timeText(wanted.milliseconds)): the last moment before "
+                    + "that is \(timeText(end.milliseconds)); 'cairn backup list' shows all")
         }
         if wanted == nil, let beyond = archived.last, beyond.to > end, beyond.from > end {
             throw TransferError(

@@ -116,7 +116,8 @@ struct BackupCommand: ParsableCommand {
             let gone = try await Retention.prune(try await place.repository(), keepingSince: since, deletes: !dryRun)
             for name in gone.backups { print(name) }
             ProgressLines(total: nil).note(
-                "\(InspectionText.count(gone.backups.count, "backup")) and \(InspectionText.count(gone.objectCount, "object")) "
+                "\(InspectionText.count(gone.backups.count, "backup")) and "
+                    + "\(InspectionText.count(gone.objectCount, "object")) "
                     + (dryRun ? "would be deleted" : "deleted"))
         }
     }
