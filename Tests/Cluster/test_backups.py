@@ -171,6 +171,25 @@ def test_the_largest_documents_and_an_interrupted_backup_and_restore(cluster, so
     assert contents(source.copy) == contents(source.shop)
 
 
+def test_a_restore_does_not_go_on_with_the_work_of_one_of_another_moment(cluster, source, shell, place):
+    fill(source.shop.rows, 60_000)
+    restores = []
+    for turn in (1, 2):
+        source.shop.rows.update_one({"_id": 0}, {"$set": {"v": turn}})
+        shell.run("backup", "create", place, cluster.uri)
+        restores.append(("restore", place, "--backup", shell.last, "--only", "shop=copy", cluster.uri))
+
+    def is_loading(turn):
+        staged = (source.copy[name] for name in source.copy.list_collection_names())
+        return any(each.find_one({"_id": 0, "v": turn}) for each in staged)
+
+    for turn, restore in enumerate(restores, 1):
+        with shell.started(*restore):
+            eventually(lambda turn=turn: is_loading(turn), "the first documents", pause=0.01)
+    shell.run(*restores[0])
+    assert source.copy.list_collection_names() == ["rows"] and source.copy.rows.find_one({"_id": 0})["v"] == 1
+
+
 def test_C29_backups_beside_transfers_moves_renames_and_a_kill_are_each_one_moment(cluster, source, shell, place):
     bank = Bank(source.bank)
     # It comes first, so that the others change while it is read.

@@ -169,7 +169,7 @@ def test_an_operation_of_another_node_is_shown_and_ended(closed):
     endless = {"$reduce": {"input": numbers, "initialValue": 0, "in": {"$size": numbers}}}
     with ThreadPoolExecutor(1) as pool:
         ended = pool.submit(code, lambda: stones.find_one({"$expr": endless}, max_time_ms=60_000))
-        form = r'name="node" value="2">\s*<input type="hidden" name="number" value="(\d+)"'
+        form = r'(?s)shop.stones</td>.*?name="node" value="2">\s*<input type="hidden" name="number" value="(\d+)"'
         number = eventually(lambda: re.search(form, owner.get()), "the operation")[1]
         time.sleep(0.2)
         owner.post("/end-operation", node=2, number=number)

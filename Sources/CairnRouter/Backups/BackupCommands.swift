@@ -13,7 +13,7 @@ extension RoutedCommand {
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("cairnBackupPage", .object), CommandField("collection", .long),
+                    CommandField("cairnBackupPage"), CommandField("collection", .long),
                     CommandField("group", .long), CommandField("version", .long),
                 ],
                 help: "returns what a group had of a collection at a backup's version", effect: .reads,
@@ -21,10 +21,10 @@ extension RoutedCommand {
         ) { (router, command) throws(QueryError) in try await router.backups.page(command) },
         RoutedCommand(
             CommandSpecification(
-                [CommandField("cairnBackupState", .object)],
+                [CommandField("cairnBackupState")],
                 help: "notes how backups have gone, and returns all that is noted", effect: .reads,
                 access: .rule {
-                    $0.rights.allow(onCluster: [.readBackupFile]) || $0.rights.allow(onCluster: [.applyOps])
+                    $0.rights.allow(onCluster: [.readBackupFile]) || $0.rights.allow(onCluster: [.forceUUID])
                 },
                 traits: [.adminOnly, .unprofiled])
         ) { (router, command) throws(QueryError) in try await router.backups.state(command) },

@@ -16,7 +16,7 @@ struct BackupService: Sendable {
     init(_ shared: NodeShared, loops: [NodeLoop]) async throws {
         (self.shared, self.loops) = (shared, loops)
         let configuration = shared.configuration
-        guard let store = try configuration.backup.store() else {
+        guard let store = try configuration.backupStore() else {
             schedule = nil
             return
         }
@@ -26,8 +26,8 @@ struct BackupService: Sendable {
             previous: try? await configuration.previousEncryption?.masterKey())
         schedule = BackupSchedule(
             OwnRouter(loop: loops[loops.count - 1]), to: store, keys: keys,
-            everySeconds: configuration.backup.everySeconds,
-            keepSeconds: configuration.backup.keepSeconds, logger: shared.logger)
+            everySeconds: configuration.backupEverySeconds,
+            keepSeconds: configuration.backupKeepSeconds, logger: shared.logger)
     }
 
     /// Until it is cancelled.

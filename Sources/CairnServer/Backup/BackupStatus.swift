@@ -23,7 +23,7 @@ package struct BackupStatus: Codable, Sendable {
         func age(_ field: BackupState.Field) -> Int? {
             state.version(field).map { max(0, Int(Date().timeIntervalSince1970) - Int($0.milliseconds / 1_000)) }
         }
-        destination = shared.configuration.backup.destination
+        destination = shared.configuration.backupDestination
         (backupAge, archiveAge) = (age(.backedUp), destination == nil ? nil : age(.archivedUpTo))
         guard destination != nil else {
             if backupAge == nil { return nil }

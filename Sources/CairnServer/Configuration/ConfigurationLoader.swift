@@ -128,9 +128,9 @@ public enum ConfigurationLoader {
         if let value = try reader.word("change-streams.record") {
             result.changeRecording = try RecordingMode(parsing: value)
         }
-        result.backup.destination = try reader.string("backup.to")
-        if let value = try reader.integer("backup.every-seconds") { result.backup.everySeconds = value }
-        if let value = try reader.integer("backup.keep-seconds") { result.backup.keepSeconds = value }
+        result.backupDestination = try reader.string("backup.to")
+        if let value = try reader.integer("backup.every-seconds") { result.backupEverySeconds = value }
+        if let value = try reader.integer("backup.keep-seconds") { result.backupKeepSeconds = value }
         result.encryption = try masterKey("key", reader)
         result.previousEncryption = try masterKey("previous-key", reader)
         if result.encryption == nil, result.previousEncryption != nil {

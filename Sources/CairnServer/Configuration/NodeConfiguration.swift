@@ -162,7 +162,11 @@ public struct NodeConfiguration: Sendable {
     var partitionSecret: PartitionSecret?
     /// Deliberate bugs, for tests of the tests; see `CAIRN_DEFECT`.
     package var defects = Defects()
-    public var backup = BackupConfiguration()
+    /// Where the cluster backs itself up: a folder or `s3://BUCKET/PREFIX`; nil for nowhere.
+    public var backupDestination: String?
+    public var backupEverySeconds = 86_400
+    /// How far back any moment can be restored.
+    public var backupKeepSeconds = 604_800
     /// Where the master key comes from; nil leaves data in the clear.
     public var encryption: EncryptionSource?
     /// The master key before that one. A folder that still has it gets the new one when it is opened.
@@ -211,7 +215,7 @@ public struct NodeConfiguration: Sendable {
             if !holds { throw ConfigurationError(key: key, problem: problem, fix: fix) }
         }
         try check(!dataDirectory.isEmpty, "node.data", "no data folder is named", "name one, or pass --data DIR")
-        try backup.validate(dataDirectory: dataDirectory)
+        try validateBackups()
         try check(
             (10...60_000).contains(longTurnMilliseconds), "log.long-turn-ms",
             "\(longTurnMilliseconds) is not in 10...60000", "leave it out")

@@ -189,7 +189,7 @@ final class NodeStorage: Sendable {
         var options = DataGroupOptions()
         options.defects = configuration.defects
         options.expirySleepMilliseconds = Int64(configuration.expirySleepSeconds) * 1_000
-        options.recordsAllChanges = configuration.changeRecording == .always || configuration.backup.destination != nil
+        options.recordsAllChanges = configuration.changeRecording == .always || configuration.backupDestination != nil
         let replica = try DataGroup(
             group: group, node: configuration.node, directory: folders.path(of: group), fileSystem: fileSystem,
             clock: loop.clock, readers: makeReaders(for: loop), options: options,

@@ -98,7 +98,8 @@ extension Manifest {
             if let definition = line.collection { collections.append(Collection(definition: definition)) }
             guard let segment = line.segment else { continue }
             // A name must not lead out of the repository.
-            guard !collections.isEmpty, segment.count >= 0, (0..<1 << 31).contains(segment.bytes),
+            guard !collections.isEmpty,
+                ([segment.count, segment.bytes] + segment.layers.map(\.bytes)).allSatisfy((0..<1 << 31).contains),
                 segment.layers.allSatisfy({ $0.name.hasPrefix("data/") && $0.name.count { $0 == "/" } == 1 })
             else { return nil }
             collections[collections.count - 1].segments.append(segment)

@@ -120,7 +120,10 @@ package final class Restore {
             first
         }
         items = try named.map { definition, name in
-            let own = "tmp.restore.\(String(XXH64.hash(Array("\(name)".utf8)), radix: 16))"
+            // With the moment, so that a restore never goes on with what that of another moment has loaded.
+            let own =
+                Self.stagingPrefix(for: name)
+                + String(XXH64.hash(definition.uuid.data, seed: point.version.rawValue), radix: 16)
             let isStaged = !definition.isView && !name.collection.hasPrefix("system.")
             let staging = isStaged ? try Namespace(database: name.database, collection: own) : name
             return Item(
@@ -128,6 +131,24 @@ package final class Restore {
                 segments: stored[definition.uuid] ?? [])
         }
         return catalog.users
+    }
+
+    private static func stagingPrefix(for name: Namespace) -> String {
+        "tmp.restore.\(String(XXH64.hash(Array(name.collection.utf8)), radix: 16))."
+    }
+
+    /// Drops what earlier restores to the same names have left.
+    private func dropLeftovers() async throws {
+        for (database, items) in Dictionary(grouping: items, by: \.name.database) {
+            let prefixes = Set(items.map { Self.stagingPrefix(for: $0.name) })
+            for listed in try await cluster.documents(of: ["listCollections": 1, "nameOnly": true], in: database) {
+                guard let name = listed["name"]?.stringValue, let dot = name.lastIndex(of: "."),
+                    prefixes.contains(String(name[...dot]))
+                else { continue }
+                try await TargetCollection(cluster: cluster, name: Namespace(database: database, collection: name))
+                    .drop()
+            }
+        }
     }
 
     /// Whether the cluster has what the interrupted run has left, and is not a new one at the same address.
@@ -152,8 +173,9 @@ package final class Restore {
                 "the cluster has \(names) already, so nothing was restored; --only NAME=NEW gives another name, and "
                     + "--drop replaces")
         }
+        try await dropLeftovers()
         for item in items where !item.definition.isView {
-            try await item.staging.drop()
+            if !item.isStaged { try await item.staging.drop() }
             try await item.staging.create(item.definition.options)
             if item.definition.needsOneGroup {
                 try await item.staging.createIndexes([Self.pin])

@@ -12,6 +12,7 @@ from pymongo.errors import PyMongoError
 
 from faults import closing
 from faults.checkers.verdict import Verdict, judged
+from faults.cluster import die_with_parent
 from faults.history import OK, Operation
 from faults.workload import DATABASE, Client, Workload, registered
 
@@ -34,6 +35,7 @@ def cairn(*words: str, seconds: float = PATIENCE_SECONDS) -> str:
             timeout=seconds,
             check=False,
             env=environment,
+            preexec_fn=die_with_parent,
         )
     except subprocess.TimeoutExpired as failure:
         raise PyMongoError("interrupted") from failure
@@ -72,7 +74,9 @@ class Backups(Workload):
     def read_back(self, db: Database[Any]) -> dict[str, tuple[list[Any], list[Any]]]:
         """The accounts and the receipts of every backup, whether or not its client has heard of its end."""
         place, copy = os.environ[PLACE], db.client["restored"]
-        address = closing.uri(",".join(f"{host}:{port}" for host, port in db.client.nodes))
+        address = closing.uri(
+            ",".join(f"{host}:{port}" for host, port in db.client.topology_description.server_descriptions())
+        )
         only = [f"--only={DATABASE}.backed_{name}=restored.{name}" for name in ("accounts", "receipts")]
         found = {}
         for manifest in sorted(pathlib.Path(place).glob("backups/*[0-9]")):
