@@ -2,6 +2,7 @@
 
 import datetime
 import itertools
+import pathlib
 import random
 import re
 import shutil
@@ -229,6 +230,18 @@ def test_C29_backups_beside_transfers_moves_renames_and_a_kill_are_each_one_mome
         transfers.append(Bank.audit(source.copy))
         assert source.copy.sample.count_documents({}) == 50
     assert transfers == sorted(transfers) and transfers[0] < transfers[-1]
+
+
+@pytest.mark.long
+def test_the_memory_of_a_backup_does_not_grow_with_the_data(cluster, source, shell, place):
+    source.shop.rows.insert_many({"_id": n, "bytes": bytes(100_000)} for n in range(4_000))
+    peak = 0
+    with shell.started("backup", "create", place, cluster.uri) as backup:
+        while backup.poll() is None:
+            status = pathlib.Path(f"/proc/{backup.pid}/status").read_text()
+            peak = max([peak, *map(int, re.findall(r"VmHWM:\s+(\d+)", status))])
+            time.sleep(0.01)
+    assert backup.returncode == 0 and 0 < peak < 200 << 10
 
 
 @pytest.mark.long

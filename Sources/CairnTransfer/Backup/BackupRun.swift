@@ -120,7 +120,8 @@ package final class BackupRun {
                 if !Task.isCancelled { try await save() }
                 throw error
             }
-            lower = page.resume ?? former?.upper
+            // A copy: the segment keeps its key, and a slice would keep the whole page with it.
+            lower = page.resume.map { Binary(Array($0.data)) } ?? former?.upper
             if former != nil, page.resume == nil { outdated[index].removeFirst() }
             doneBytes += page.documentBytes
             observer.advance(to: UInt64(doneBytes), about: definition.fullName)
