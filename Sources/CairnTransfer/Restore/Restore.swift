@@ -200,6 +200,8 @@ package final class Restore {
         for item in items.filter({ !$0.definition.isView }) + items.filter(\.definition.isView) {
             outcome.documentCount += try await publish(item)
         }
+        // Again, since the last inserts of a run that was killed just before this one make its collection anew.
+        try await dropLeftovers()
         if options.selections.isEmpty {
             if options.includesUsers {
                 let kept = try await users.merge(into: cluster, replacing: options.replaces ? users.keys : [])
