@@ -340,8 +340,12 @@ def test_any_moment_comes_back_after_the_loss_of_everything(shell, place):
         client.admin.command("createUser", "ada", pwd=PASSWORD, roles=["read"])
         db.ordered.insert_one({"_id": 9})
         remember()
+        # Versions may be ahead of the clock, and only an upload keeps the times at which they were reached.
+        before = archived(shell, place)
+        eventually(lambda: archived(shell, place) > before, "the next upload", pause=0.3)
         shell.run("backup", "create", place, old.uri)
-        # The node that archives is lost meanwhile.
+        # The node that archives is lost with a change that it has not uploaded.
+        db.ordered.insert_one({"_id": 10})
         old.run("kill", old.leaders()[0])
         eventually(lambda: client.admin.command("cairnBackupState", {}), "a leader")
         time.sleep(1)

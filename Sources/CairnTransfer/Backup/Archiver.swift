@@ -50,6 +50,8 @@ struct Archiver {
 
     /// Ends only with an error.
     mutating func run() async throws {
+        // The feed is read during an upload, since it dates the versions that run ahead of the clock.
+        let uploads = TaskWindow<Void>(width: 1)
         var changes: [(version: Version, change: ArchiveFeed.Change)] = []
         var (bytes, content, writtenAt) = (0, ArchiveSpan.Content.nothing, ContinuousClock.now - Self.interval)
         while true {
@@ -64,23 +66,20 @@ struct Archiver {
                 if content == .nothing { content = .documents }
             }
             if bytes >= Self.spanBytesMax || .now - writtenAt >= Self.interval, batch.upTo > idle?.to ?? from {
-                writtenAt = .now
-                try await write(
-                    changes, as: ArchiveSpan(lineage: source.lineage, from: from, to: batch.upTo, content: content))
-                (changes, bytes, content) = ([], 0, .nothing)
+                let span = ArchiveSpan(lineage: source.lineage, from: from, to: batch.upTo, content: content)
+                _ = try await uploads.add { [self, changes] in try await write(changes, as: span) }
+                (from, idle) = content == .nothing ? (from, span) : (span.to, nil)
+                (changes, bytes, content, writtenAt) = ([], 0, .nothing, .now)
             }
             if batch.isCurrent { try await Task.sleep(for: Self.poll) }
         }
     }
 
-    private mutating func write(_ changes: [(version: Version, change: ArchiveFeed.Change)], as span: ArchiveSpan)
-        async throws
-    {
+    private func write(_ changes: [(version: Version, change: ArchiveFeed.Change)], as span: ArchiveSpan) async throws {
         try await repository.write(span.name) {
             changes.reduce(into: []) { $0 += ArchiveEvent.document(of: $1.change, at: $1.version).bytes }
         }
         try await source.note([.archivedUpTo: .int64(span.to.bits), .archiveFailure: .null])
         if let idle { try await repository.store.delete(idle.name) }
-        (from, idle) = span.content == .nothing ? (from, span) : (span.to, nil)
     }
 }
