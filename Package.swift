@@ -184,6 +184,7 @@ let package = Package(
             dependencies: [
                 "COpenSSL", "CairnBSON", "CairnBase", "CairnExchange", "CairnFiles", "CairnProtocol", "CairnQuery",
                 "CairnRouter", "CairnScheduling", "CairnSecurity",
+                .product(name: "Algorithms", package: "swift-algorithms"),
                 .product(name: "AsyncHTTPClient", package: "async-http-client"),
                 .product(name: "DequeModule", package: "swift-collections"),
                 .product(name: "Logging", package: "swift-log"),

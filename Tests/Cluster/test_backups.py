@@ -11,7 +11,9 @@ import stat
 import tarfile
 import time
 import urllib.request
+import uuid
 
+import bson
 import pytest
 from closed import PASSWORD, Closed, code, logs_in, running
 from conftest import AS_INSTALLED, ROOT, Cluster
@@ -43,6 +45,11 @@ def source(cluster):
 def single():
     with running(Cluster(nodes=1, environment={"CAIRN_CLUSTER_GROUPS": "2"})) as cluster:
         yield cluster
+
+
+def layers(place):
+    """The objects with documents, and not the few bytes of sessions."""
+    return sorted(file for file in place.glob("data/*") if file.stat().st_size > 4_096)
 
 
 def stored_bytes(place):
@@ -101,7 +108,7 @@ def test_a_later_backup_writes_what_has_changed_and_each_is_restored_as_it_was(c
             rows.rename("renamed")
             rows = source.shop.renamed
     added = [later - earlier for earlier, later in itertools.pairwise(sizes)]
-    assert added[0] == 0 and max(added[1:7]) < sizes[0] / 20
+    assert added[0] < 4_096 and max(added[1:7]) < sizes[0] / 20
     for name, state in states.items():
         shell.run("restore", place, "--backup", name, "--only", "shop=copy", "--drop", cluster.uri)
         assert contents(source.copy) == state
@@ -138,7 +145,7 @@ def test_damage_is_found_replaces_nothing_and_is_mended_by_a_full_backup(cluster
     fill(source.shop.rows, 20_000)
     shell.run("backup", "create", place, cluster.uri)
     state = contents(source.shop)["rows"]
-    first, second = sorted(place.glob("data/*"))[:2]
+    first, second = layers(place)[:2]
     content = bytearray(first.read_bytes())
     content[len(content) // 2] ^= 1
     first.write_bytes(content)
@@ -151,7 +158,7 @@ def test_damage_is_found_replaces_nothing_and_is_mended_by_a_full_backup(cluster
     shell.run("backup", "prune", place, "--keep", "0s")
     shell.run("backup", "verify", place)
     # What is missing is noticed without being told.
-    min(place.glob("data/*")).unlink()
+    layers(place)[0].unlink()
     shell.run("backup", "create", place, cluster.uri)
     shell.run("restore", place, "--only", "shop.rows=shop.again", "--backup", shell.last, cluster.uri)
     assert contents(source.shop)["again"] == state
@@ -383,6 +390,46 @@ def test_any_moment_comes_back_after_the_loss_of_everything(shell, place):
             shell.run("restore", place, "--at", moment, "--only", "shop=then", new.uri)
             assert contents(client.then) == state, moment
         shell.run("backup", "verify", place)
+
+
+def test_C29_a_restored_cluster_applies_no_write_or_transaction_of_a_session_again(shell, place):
+    def numbered(client, session, number, command, database="shop"):
+        """Sends a command as a driver does that repeats it."""
+        with client.start_session() as own:
+            own.session_id["id"] = session
+            try:
+                return client[database].command({**command, "txnNumber": bson.Int64(number)}, session=own)
+            finally:
+                own.session_id["id"] = bson.Binary.from_uuid(uuid.uuid4())
+
+    def increment(key):
+        return {"update": "counts", "updates": [{"q": {"_id": key}, "u": {"$inc": {"n": 1}}, "upsert": True}]}
+
+    def act(client):
+        writer, committer = (bson.Binary.from_uuid(uuid.uuid4()) for _ in range(2))
+        numbered(client, writer, 5, increment("write"))
+        begun = numbered(client, committer, 5, {**increment("commit"), "startTransaction": True, "autocommit": False})
+        commit = {"commitTransaction": 1, "autocommit": False, "recoveryToken": begun["recoveryToken"]}
+        numbered(client, committer, 5, commit, "admin")
+        return writer, committer, commit
+
+    settings = {"CAIRN_BACKUP_TO": str(place), "CAIRN_BACKUP_EVERY_SECONDS": "1h"}
+    with running(Cluster(nodes=1, environment=settings)) as old:
+        client = old.client()
+        client.shop.create_collection("counts")
+        in_backup = act(client)
+        shell.run("backup", "create", place, old.uri)
+        in_archive = act(client)
+        wait_for_archive(shell, place)
+    with running(Cluster(nodes=1, environment={"CAIRN_CLUSTER_GROUPS": "1"})) as new:
+        shell.run("restore", place, new.uri)
+        client = new.client()
+        for writer, committer, commit in (in_backup, in_archive):
+            assert code(lambda writer=writer: numbered(client, writer, 5, increment("write"))) == 217
+            numbered(client, committer, 5, commit, "admin")
+            assert code(lambda session=committer, body=commit: numbered(client, session, 6, body, "admin")) == 251
+            numbered(client, writer, 6, increment("later"))
+        assert [each["n"] for each in client.shop.counts.find()] == [2, 2, 2]
 
 
 def test_a_cluster_prunes_by_itself_and_outlasts_the_failure_of_its_place(shell, place):

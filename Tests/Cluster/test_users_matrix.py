@@ -175,6 +175,7 @@ OTHERS = {
     "cairnBackup": (1, {"backup", "root"}),
     "cairnBackupPage": ({}, {"backup", "root"}),
     "cairnBackupState": ({}, {"backup", "restore", "root"}),
+    "cairnRestoreSessions": ([], {"restore", "root"}),
     "rotateCertificates": (1, HOSTS),
     "configureFailPoint": ("absent", HOSTS),
     "cairnNodeGroups": (1, MEMBERS | {"clusterMonitor"}),

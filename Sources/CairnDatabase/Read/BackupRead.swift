@@ -17,6 +17,7 @@ struct BackupRead: PageRead {
     let asked: BackupBody
 
     func run(within limit: ReadLimit? = nil) throws -> GroupReply {
+        guard collection != .system else { return try sessions(within: limit) }
         let records = KeySpace.prefix(collection, .records)
         let space = asked.isCapped ? CappedOrder.orderPrefix(collection) : records
         let keys = try iterator(in: space, from: asked.lower, to: asked.upper)
@@ -50,6 +51,28 @@ struct BackupRead: PageRead {
             BackupPage(
                 entries: isKnown ? nil : entries, count: count, changedCount: changedCount,
                 documentBytes: documentBytes, resume: resume))
+    }
+
+    /// The sessions that have written lately, under the ids of their records.
+    private func sessions(within limit: ReadLimit?) throws -> GroupReply {
+        let space = SystemKey.prefix(.session)
+        let records = try iterator(in: space, from: asked.lower, to: nil)
+        var (entries, count, scanned): ([UInt8], Int, Int) = ([], 0, 0)
+        try records.seekToFirst()
+        while records.isValid, scanned < Self.entriesMax {
+            try limit?.count()
+            let head = try SessionRecord(headOf: records.value)
+            let session = records.key.dropFirst(space.count)
+            if !head.isExpired, let stamp = SessionStamp(session: session, transactionNumber: head.transactionNumber) {
+                entries += SessionMark(stamp, isTransaction: false).document.bytes
+                count += 1
+            }
+            scanned += 1
+            try records.next()
+        }
+        let resume = records.isValid ? records.key.dropFirst(space.count) : nil
+        return GroupReply(
+            BackupPage(entries: entries, count: count, changedCount: count, documentBytes: 0, resume: resume))
     }
 
     private func iterator(in space: [UInt8], from lower: Binary?, to upper: Binary?) throws -> EngineIterator {

@@ -105,13 +105,10 @@ extension Evaluator {
         (transaction.record, transaction.since) = (record, context.monotonicMilliseconds)
     }
 
-    /// Under which a session's last commit is remembered, for a client that asks again.
-    private static func lastCommit(of id: SessionStamp) -> SessionID { SessionID(id, part: .max) }
-
     private func noteCommit(
         of id: SessionStamp, _ changes: [CollectionID: CollectionTotals], _ context: EvaluationContext
     ) throws {
-        let session = Self.lastCommit(of: id)
+        let session = SessionID(lastCommitOf: id)
         let last = try sessionRecord(session, for: id, in: view)
         let isNewest = last.map { $0.transactionNumber < id.transactionNumber } ?? true
         try count(changes)
@@ -126,7 +123,7 @@ extension Evaluator {
         let transaction = transactions.all[id]
         guard let record = transaction?.record ?? transactions.staged.finished[id] else {
             transactions.close(id)
-            let last = try sessionRecord(Self.lastCommit(of: id), for: id, in: view)
+            let last = try sessionRecord(SessionID(lastCommitOf: id), for: id, in: view)
             let isCommitted = last?.transactionNumber == id.transactionNumber
             return GroupReply(OutcomeReply(isCommitted ? .committed(nil) : .aborted))
         }

@@ -58,3 +58,27 @@ package struct BackupPage: OperationBody {
     /// The key at which the page has ended before the end of the range.
     package var resume: Binary? { document["resume"]?.asBinary }
 }
+
+/// The number of a session's last write or transaction, which a restored cluster must not carry out a second time.
+package struct SessionMark: OperationBody {
+    /// So many are restored in one log entry.
+    package static let countMax = 500
+
+    package let document: Document
+
+    package init(_ document: Document) { self.document = document }
+
+    package init(_ stamp: SessionStamp, isTransaction: Bool) {
+        document = [
+            "session": .binary(stamp.uuid), "number": .int64(stamp.transactionNumber),
+            "transaction": .bool(isTransaction),
+        ]
+    }
+
+    /// Nil if the document is no such mark.
+    package var stamp: SessionStamp? {
+        document["session"]?.asBinary.flatMap { SessionStamp(session: $0.data, transactionNumber: number("number")) }
+    }
+
+    package var isTransaction: Bool { document["transaction"]?.asBool == true }
+}

@@ -97,7 +97,11 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
     /// Keeps snapshots readable beyond the history. `SnapshotsBody`. The replica answers, leader or not.
     case keepSnapshots = 43
     /// `BackupBody` → `BackupPage`, at the request's read version and whatever has become of the collection since.
+    ///
+    /// The entries of the system's collection are `SessionMark`s.
     case backup = 44
+    /// `documents` are `SessionMark`s: those writes are not carried out any more, and those transactions are committed.
+    case restoreSessions = 46
     /// For the console. The node answers, whatever group is named: `{}` → how it is; `{kill}` ends that operation.
     case overview = 45
     /// `InterruptBody`. The read ends with error 11601. The replica answers, leader or not.
@@ -111,7 +115,7 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
         case .insert, .update, .delete, .findAndModify, .installDescriptor, .dropCollection, .buildIndex,
             .releaseIfEmpty, .promiseReadVersion, .checkExecuted, .expireSessions,
             .expireDocuments, .adopt, .quiesce, .commit, .outcome, .finish, .forgetFinished, .record, .backfill,
-            .fileEvents, .trimEvents:
+            .fileEvents, .trimEvents, .restoreSessions:
             true
         case .find, .getMore, .killCursors, .count, .distinct, .aggregate, .explain, .statistics, .validate,
             .members, .changes, .interrupt, .closeVersion, .stagedHorizon, .keepTransactions, .events, .pastEvents,
@@ -134,7 +138,8 @@ public enum GroupOperation: UInt8, Sendable, CaseIterable {
         switch self {
         case .getMore, .killCursors, .promiseReadVersion, .checkExecuted, .expireSessions, .members, .interrupt,
             .closeVersion, .commit, .outcome, .finish, .stagedHorizon, .forgetFinished, .keepTransactions, .record,
-            .events, .backfill, .pastEvents, .fileEvents, .trimEvents, .keepSnapshots, .backup, .overview:
+            .events, .backfill, .pastEvents, .fileEvents, .trimEvents, .keepSnapshots, .backup, .overview,
+            .restoreSessions:
             true
         default: false
         }

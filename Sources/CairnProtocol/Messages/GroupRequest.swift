@@ -22,6 +22,11 @@ public struct SessionStamp: Hashable, Sendable {
         let low = session.suffix(8).reduce(0 as UInt64) { $0 << 8 | UInt64($1) }
         self.init(sessionHigh: high, sessionLow: low, transactionNumber: transactionNumber)
     }
+
+    package var uuid: Binary {
+        let bytes = (0..<16).map { UInt8(truncatingIfNeeded: ($0 < 8 ? sessionHigh : sessionLow) >> (56 - $0 % 8 * 8)) }
+        return Binary(bytes, subtype: .uuid)
+    }
 }
 
 /// One thing that a router asks of one group.

@@ -2,8 +2,9 @@ import CairnBSON
 
 /// One change of one document, as a group's change log stores it and routers get it.
 ///
-/// `{k: kind, c: collection, e: epoch, ns, u: uuid, id, s?: session, n?: number, d?: description, b?: before,
-/// a?: after, l?: true}`. The name is the one that the group knew then.
+/// `{k: kind, c: collection, e: epoch, ns, u: uuid, id, s?: session, n?: number, w?: session, d?: description,
+/// b?: before, a?: after, l?: true}`. The name is the one that the group knew then. The session is `s` for a
+/// transaction and `w` for a retryable write.
 package struct ChangeRecord: OperationBody {
     package enum Kind: Int32, Sendable {
         case insert = 1, update, replace, delete
@@ -18,7 +19,7 @@ package struct ChangeRecord: OperationBody {
     /// - Parameter description: of an update; a change without one is a replacement.
     package init(
         from old: Document?, to new: Document?, description: Document?, in collection: CollectionDescriptor,
-        by transaction: SessionStamp? = nil
+        by stamp: SessionStamp? = nil, isTransaction: Bool = false
     ) {
         let kind: Kind = old == nil ? .insert : new == nil ? .delete : description == nil ? .replace : .update
         // Routers work out what happened to a collection from its entries before and after.
@@ -38,12 +39,9 @@ package struct ChangeRecord: OperationBody {
         builder.append("ns", collection.namespace)
         builder.append("u", .binary(Binary(collection.uuid, subtype: .uuid)))
         builder.append("id", (new ?? old)?["_id"] ?? .null)
-        if let transaction {
-            let session = [transaction.sessionHigh, transaction.sessionLow].flatMap { word in
-                (0..<8).map { UInt8(truncatingIfNeeded: word >> (56 - 8 * $0)) }
-            }
-            builder.append("s", .binary(Binary(session, subtype: .uuid)))
-            builder.append("n", .int64(transaction.transactionNumber))
+        if let stamp {
+            builder.append(isTransaction ? "s" : "w", .binary(stamp.uuid))
+            builder.append("n", .int64(stamp.transactionNumber))
         }
         if let description { builder.append("d", description) }
         if let before { builder.append("b", before) }
@@ -75,6 +73,11 @@ package struct ChangeRecord: OperationBody {
     package var uuid: Value? { document["u"] }
     package var id: Value { document["id"] ?? .null }
     package var transaction: (session: Value, number: Int64)? { document["s"].map { ($0, number("n")) } }
+    package var sessionMark: SessionMark? {
+        (document["s"] ?? document["w"])?.asBinary
+            .flatMap { SessionStamp(session: $0.data, transactionNumber: number("n")) }
+            .map { SessionMark($0, isTransaction: document.contains("s")) }
+    }
     /// MongoDB's `updateDescription`.
     package var description: Document? { document["d"]?.asDocument }
     package var before: Document? { document["b"]?.asDocument }

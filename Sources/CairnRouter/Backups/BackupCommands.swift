@@ -21,6 +21,13 @@ extension RoutedCommand {
         ) { (router, command) throws(QueryError) in try await router.backups.page(command) },
         RoutedCommand(
             CommandSpecification(
+                [CommandField("cairnRestoreSessions")],
+                help: "notes the last writes of a backup's sessions, so that none is applied again",
+                effect: .administers,
+                access: .cluster([.forceUUID]), traits: [.adminOnly, .unprofiled])
+        ) { (router, command) throws(QueryError) in try await router.backups.restoreSessions(command) },
+        RoutedCommand(
+            CommandSpecification(
                 [CommandField("cairnBackupState")],
                 help: "notes how backups have gone, and returns all that is noted", effect: .reads,
                 access: .rule {

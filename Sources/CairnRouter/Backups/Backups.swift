@@ -49,18 +49,23 @@ final class Backups: CatalogClient {
         return version
     }
 
-    /// `cairnBackupPage`.
+    /// `cairnBackupPage`: at the present unless it names a version. Collection 0 is the group's sessions.
     func page(_ command: ClientCommand) async throws(QueryError) -> Document {
         let body = command.body
-        guard let asked = try body.nested(command.name), let number = try body.integer("version"),
+        guard let asked = try body.nested(command.name),
             let collection = try body.integer("collection").flatMap(UInt32.init(exactly:)),
-            collection >= CatalogCollections.firstUserID, collection < .max,
+            collection == 0 || collection >= CatalogCollections.firstUserID, collection < .max,
             let group = try body.integer("group").flatMap(UInt32.init(exactly:)).map({ GroupID($0) }),
             layout.dataGroups.contains(group)
-        else { throw QueryError(.badValue, "\(command.name) takes a version, a collection and one of its groups") }
+        else { throw QueryError(.badValue, "\(command.name) takes a collection and one of its groups") }
         try await caller.require(.safeguards, for: "backups")
-        let version = Version(UInt64(bitPattern: number))
-        renewLease(of: version)
+        let version: Version
+        if let number = try body.integer("version") {
+            version = Version(UInt64(bitPattern: number))
+            renewLease(of: version)
+        } else {
+            version = try await Self.present(caller, command.context)
+        }
         let request = GroupRequest(.backup, collection: CollectionID(collection), readVersion: version, body: asked)
         let page = try await caller.ask(GroupCall(group, request), command.context).reply().body
         return await work.copying(page.byteCount) { page.appending("ok", 1.0) }
@@ -72,6 +77,23 @@ final class Backups: CatalogClient {
         guard renewals[version] == nil else { return }
         renewals[version] = now
         snapshots.keep([version])
+    }
+
+    /// `cairnRestoreSessions`. Any group may be asked for what a session has done, so all are told.
+    func restoreSessions(_ command: ClientCommand) async throws(QueryError) -> Document {
+        guard let marks = command.body.first?.value.asArray, marks.count <= SessionMark.countMax,
+            case let stamps = marks.compactMap({ $0.asDocument.map(SessionMark.init) }),
+            stamps.count(where: { $0.stamp != nil }) == marks.count
+        else {
+            throw QueryError(.badValue, "\(command.name) takes up to \(SessionMark.countMax) of {session, number}")
+        }
+        try await caller.require(.safeguards, for: "backups")
+        let documents = stamps.compactMap { mark in
+            mark.stamp.map { SessionMark($0, isTransaction: mark.isTransaction).document }
+        }
+        let request = GroupRequest(.restoreSessions, collection: .system, documents: documents)
+        _ = try await caller.ask(layout.dataGroups.map { GroupCall($0, request) }, command.context).replies()
+        return Reply.done
     }
 
     /// `cairnBackupState`: sets the fields that it is given, and returns the ``BackupState``.
@@ -91,7 +113,8 @@ final class Backups: CatalogClient {
         let isEncrypted = options.isDataEncrypted || layout.requirements.required.contains(.encryption)
         return [
             "state": .document(FindAndModifyReply(reply.body).image ?? Document()),
-            "recoveries": Value(layout.recoveries), "encrypted": .bool(isEncrypted), "ok": 1.0,
+            "recoveries": Value(layout.recoveries), "encrypted": .bool(isEncrypted),
+            "groups": .array(BSONArray(layout.dataGroups.map { .int64(Int64($0.rawValue)) })), "ok": 1.0,
         ]
     }
 }

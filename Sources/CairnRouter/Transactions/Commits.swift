@@ -31,12 +31,12 @@ package struct Commits: RouterPart {
                 isCommitted = true
             } else {
                 // The transaction was begun at another router. What has not been committed from there, never will be.
-                let groups = command.body["recoveryToken"]?.asDocument?["groups"]?.groups ?? []
-                guard !groups.isEmpty, groups.allSatisfy({ layout.dataGroups.contains($0) || $0 == .meta }) else {
-                    throw Transactions.unknown(id)
-                }
+                let named = command.body["recoveryToken"]?.asDocument?["groups"]?.groups ?? []
                 try await caller.require(.aboveFirst, for: "transactions and snapshot reads")
-                isCommitted = try await settle(id, among: Set(groups), context)
+                // Drivers keep no token for a replica set, and one may be of the cluster that this was restored from.
+                isCommitted =
+                    !named.isEmpty && named.allSatisfy { layout.dataGroups.contains($0) || $0 == .meta }
+                    ? try await settle(id, among: Set(named), context) : try await settleAmongAll(id, context)
             }
         } catch  where error.code == .hostUnreachable && limit != nil {
             throw QueryError(.maxTimeMSExpired, "operation exceeded time limit: \(error.message)")
@@ -150,13 +150,27 @@ package struct Commits: RouterPart {
                 return publish(decided, of: id, to: groups)
             }
             guard replies.allSatisfy({ $0 != nil }), clock.nanoseconds < context.deadline else {
-                throw QueryError(
-                    .hostUnreachable, "the outcome of the transaction is not known: a group does not answer")
+                throw Self.unknownOutcome
             }
             // A large transaction is still being staged.
             await caller.sleep(nanoseconds: 20_000_000)
         }
     }
+
+    /// The same where nothing says which groups it has used. That one group knows nothing of it tells nothing then.
+    private func settleAmongAll(_ id: SessionStamp, _ context: CommandContext) async throws(QueryError) -> Bool {
+        let results = await caller.ask(layout.groups.map { GroupCall(.outcome, of: id, to: $0.id) }, context)
+        let replies = results.compactMap { (try? $0.get()).map { OutcomeReply($0.body) } }
+        if let named = replies.lazy.map(\.participants).first(where: { !$0.isEmpty }) {
+            return try await settle(id, among: Set(named), context)
+        }
+        if replies.contains(where: { $0.outcome == .committed(nil) }) { return true }
+        guard replies.count == results.count else { throw Self.unknownOutcome }
+        return false
+    }
+
+    private static let unknownOutcome = QueryError(
+        .hostUnreachable, "the outcome of the transaction is not known: a group does not answer")
 
     // MARK: - Transaction recovery
 

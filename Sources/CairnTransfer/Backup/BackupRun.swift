@@ -107,6 +107,24 @@ package final class BackupRun {
             for group in manifest.collections[index].definition.groups { try await walk(index, in: group) }
         }
         try await finishUploads()
+        for group in source.groups { try await copySessions(of: group) }
+    }
+
+    /// As they are after the documents were read: a group notes a commit only when it finishes the transaction, which
+    /// is later than the version of its writes.
+    private func copySessions(of group: Int64) async throws {
+        var lower: Binary?
+        repeat {
+            let page = try await source.sessions(in: group, from: lower)
+            lower = page.resume
+            guard page.count > 0, let entries = page.entries else { continue }
+            manifest.sessions.append(try await repository.write(nextObjectName()) { Array(entries) })
+        } while lower != nil
+    }
+
+    private func nextObjectName() -> String {
+        objectCount += 1
+        return "\(objectPrefix)\(objectCount)"
     }
 
     /// Brings what one group has of a collection to the backup's version, a range at a time.
@@ -130,8 +148,7 @@ package final class BackupRun {
             let segment = Segment(
                 group: group, upper: lower, version: manifest.version.bits, count: page.count,
                 bytes: page.documentBytes, layers: page.changedCount < page.count ? former?.layers ?? [] : [])
-            objectCount += 1
-            let (name, repository) = ("\(objectPrefix)\(objectCount)", repository)
+            let (name, repository) = (nextObjectName(), repository)
             take(
                 try await uploads.add {
                     var segment = segment

@@ -7,6 +7,7 @@ package struct BackupSource: Sendable {
     let cluster: any CommandRunner
     let lineage: Lineage
     package let isEncrypted: Bool
+    let groups: [Int64]
     /// As it was when this value was made.
     let state: BackupState
 
@@ -15,6 +16,7 @@ package struct BackupSource: Sendable {
         self.cluster = cluster
         state = BackupState(reply["state"]?.asDocument ?? Document())
         lineage = Lineage(cluster: state.cluster, recoveries: reply["recoveries"]?.intExactly ?? 0)
+        groups = reply["groups"]?.asArray?.compactMap(\.int64Exactly) ?? []
         isEncrypted = reply["encrypted"]?.isTruthy == true
     }
 
@@ -63,6 +65,15 @@ package struct BackupSource: Sendable {
         let command: Document = [
             "cairnBackupPage": .document(range.document), "collection": .int64(collection.id), "group": .int64(group),
             "version": .int64(version.bits),
+        ]
+        return BackupPage(try await cluster.run(command, in: "admin"))
+    }
+
+    /// A page of the `SessionMark`s that a group has now.
+    func sessions(in group: Int64, from lower: Binary?) async throws -> BackupPage {
+        let range = BackupBody(from: lower, to: nil, isCapped: false, known: nil)
+        let command: Document = [
+            "cairnBackupPage": .document(range.document), "collection": .int64(0), "group": .int64(group),
         ]
         return BackupPage(try await cluster.run(command, in: "admin"))
     }

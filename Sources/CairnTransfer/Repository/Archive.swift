@@ -71,7 +71,7 @@ extension ArchiveSpan {
     }
 }
 
-/// One change in the archive: `{at: version, …}` with the fields of its kind.
+/// One change in the archive: `{at: version, …}` with the fields of its kind, and `of:` a `SessionMark`.
 struct ArchiveEvent: Sendable {
     enum Change: Sendable {
         /// `in: UUID, insert: DOCUMENT`
@@ -94,12 +94,14 @@ struct ArchiveEvent: Sendable {
 
     let version: Version
     let change: Change
+    let session: SessionMark?
 
     init?(_ document: Document) {
         guard let version = document["at"]?.int64Exactly,
             let field = document.element(at: document.contains("in") ? 2 : 1)
         else { return nil }
         self.version = Version(bits: version)
+        session = document["of"]?.asDocument.map(SessionMark.init)
         switch (field.name.string, field.value, document["in"]?.asBinary) {
         case ("insert", .document(let new), let uuid?): change = .insert(new, in: uuid)
         case ("replace", .document(let new), let uuid?): change = .replace(new, in: uuid)
@@ -132,6 +134,7 @@ struct ArchiveEvent: Sendable {
             } else {
                 event.append("delete", record.id)
             }
+            if let mark = record.sessionMark { event.append("of", mark.document) }
         case .collection(let definition, let isWhole):
             event.append("collection", definition)
             event.append("whole", isWhole)

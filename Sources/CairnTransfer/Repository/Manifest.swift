@@ -58,15 +58,18 @@ package struct Manifest: Sendable {
         var segment: Segment?
         var user: Document?
         var role: Document?
+        var sessions: StoredObject?
     }
 
     package let name: BackupName
     let version: Version
     var collections: [Collection]
     let users: UserSet
+    /// Objects of `SessionMark`s.
+    var sessions: [StoredObject] = []
 
     var segments: [Segment] { collections.flatMap(\.segments) }
-    var objects: Set<StoredObject> { Set(segments.flatMap(\.layers)) }
+    var objects: Set<StoredObject> { Set(segments.flatMap(\.layers) + sessions) }
 
     package var collectionCount: Int { collections.count { $0.definition.isVisible } }
     package var documentCount: Int { segments.reduce(0) { $0 + $1.count } }
@@ -79,10 +82,11 @@ package struct Manifest: Sendable {
     static func objectPrefix(of name: BackupName) -> String { "data/\(name)-" }
 
     func encoded() throws -> [UInt8] {
-        let lines =
+        var lines =
             [Line(version: version.bits)]
             + collections.flatMap { [Line(collection: $0.definition)] + $0.segments.map { Line(segment: $0) } }
             + users.roles.map { Line(role: $0) } + users.users.map { Line(user: $0) }
+        lines += sessions.map { Line(sessions: $0) }
         return try lines.flatMap { try BSONEncoder().encode($0).bytes }
     }
 }
@@ -97,16 +101,20 @@ extension Manifest {
         for line in lines {
             if let definition = line.collection { collections.append(Collection(definition: definition)) }
             guard let segment = line.segment else { continue }
-            // A name must not lead out of the repository.
-            guard !collections.isEmpty,
-                ([segment.count, segment.bytes] + segment.layers.map(\.bytes)).allSatisfy((0..<1 << 31).contains),
-                segment.layers.allSatisfy({ $0.name.hasPrefix("data/") && $0.name.count { $0 == "/" } == 1 })
-            else { return nil }
+            guard !collections.isEmpty, [segment.count, segment.bytes].allSatisfy((0..<1 << 31).contains) else {
+                return nil
+            }
             collections[collections.count - 1].segments.append(segment)
         }
         self.init(
             name: name, version: version, collections: collections,
-            users: UserSet(users: lines.compactMap(\.user), roles: lines.compactMap(\.role)))
+            users: UserSet(users: lines.compactMap(\.user), roles: lines.compactMap(\.role)),
+            sessions: lines.compactMap(\.sessions))
+        // A name must not lead out of the repository.
+        let areSound = objects.allSatisfy {
+            (0..<1 << 31).contains($0.bytes) && $0.name.hasPrefix("data/") && $0.name.count { $0 == "/" } == 1
+        }
+        guard areSound else { return nil }
     }
 }
 

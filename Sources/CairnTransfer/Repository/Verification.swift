@@ -21,6 +21,9 @@ package struct Verification {
                         segments[segment.layers] = (segment, "\(collection.definition.fullName) in backup \(name)")
                     }
                 }
+                for object in manifest.sessions {
+                    _ = try await repository.require(object.name, checksum: object.checksum)
+                }
             } catch let damage as DamagedObject { problems.append("\(damage)") }
         }
         let window = TaskWindow<(amount: Int, problem: String?)>(width: 4)

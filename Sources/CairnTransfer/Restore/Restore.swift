@@ -246,10 +246,14 @@ package final class Restore {
         let links = point.spans.filter { $0.span.to.bits > position.replayedUpTo && $0.span.content != .nothing }
         let downloads = TaskWindow<(end: Version, events: [ArchiveEvent])>(width: 4)
         var changes: [Binary: NetChanges] = [:]
+        // Sessions are of the whole cluster.
+        var sessions = options.selections.isEmpty ? RecentSessions(point, cluster) : nil
+        try await sessions?.restoreThoseOfBackup()
         var (count, spanCount, shownAt) = (0, 0, ContinuousClock.now)
         func take(_ span: (end: Version, events: [ArchiveEvent])?) async throws -> Bool {
             guard let span else { return false }
             for event in span.events {
+                sessions?.add(event)
                 guard let uuid = event.change.collection, targets[uuid] != nil else { continue }
                 changes[uuid, default: NetChanges()].add(event.change)
                 count += 1
@@ -262,6 +266,7 @@ package final class Restore {
             for (uuid, net) in changes {
                 for item in targets[uuid] ?? [] { try await net.write(to: item.staging) }
             }
+            try await sessions?.flush()
             (changes, count, position.replayedUpTo) = ([:], 0, span.end.bits)
             try save()
             if .now - shownAt > .seconds(5) {

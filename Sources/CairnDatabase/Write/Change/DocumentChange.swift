@@ -66,11 +66,14 @@ struct DocumentChange {
 
     /// Its ``ChangeRecord``.
     func event(by update: Update?, _ write: inout WriteOperation) throws -> WriteStep<Document> {
-        let (old, new, collection, id) = (old, new, collection, write.transaction?.id)
+        let (old, new, collection) = (old, new, collection)
+        let (stamp, isTransaction) = (write.transaction?.id ?? write.session, write.transaction != nil)
         @Sendable func make() -> Document {
             let description = if let old, let new { update?.description(from: old, to: new) } else { Document?.none }
-            return ChangeRecord(from: old, to: new, description: description, in: collection.descriptor, by: id)
-                .document
+            return ChangeRecord(
+                from: old, to: new, description: description, in: collection.descriptor, by: stamp,
+                isTransaction: isTransaction
+            ).document
         }
         // The record of a deletion has the document only as an image.
         let oldBytes = new != nil || collection.descriptor.keepsImages ? old?.byteCount ?? 0 : 0

@@ -24,6 +24,7 @@ struct WriteOperation {
     let context: EvaluationContext
     /// The transaction that the request is a statement of.
     let transaction: OpenTransaction?
+    let session: SessionStamp?
     /// What workers and earlier evaluations have found out.
     private(set) var prepared: PreparedWrite?
     /// True if there are workers, so that nothing long has to run on the loop.
@@ -65,6 +66,7 @@ struct WriteOperation {
         self.term = term
         self.context = context
         self.transaction = transaction
+        session = request.session
         self.isIndivisible = isIndivisible
         self.mode = isIndivisible ? .any : mode
         self.prepared = isIndivisible ? nil : prepared
@@ -139,6 +141,7 @@ struct WriteOperation {
         case .record: return try term.beginRecording(request, context)
         case .fileEvents: return .ready(try term.fileEvents(request))
         case .trimEvents: return .ready(try term.trimEvents(request, context))
+        case .restoreSessions: return .ready(try RestoredSessions.execute(request, self))
         case .backfill: throw QueryError(.illegalOperation, "the database takes the halves of a step one by one")
         default: preconditionFailure("\(request.operation) is no write operation")
         }

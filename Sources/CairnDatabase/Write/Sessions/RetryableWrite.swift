@@ -34,12 +34,7 @@ struct RetryableWrite {
         if let known = try own(session, write) {
             try requireNotBefore(known)
             if known.transactionNumber == stamp.transactionNumber, !term.options.defects.contains(.repeatRetriedWrite) {
-                guard !known.isExpired else {
-                    throw QueryError(
-                        .incompleteTransactionHistory,
-                        "the results of txnNumber \(stamp.transactionNumber) are no longer kept, so it is not known "
-                            + "which of its statements were carried out")
-                }
+                try requireResults(of: known)
                 record = known
                 record.milliseconds = max(record.milliseconds, now)
             }
@@ -94,9 +89,7 @@ struct RetryableWrite {
     private func add(_ known: SessionRecord?, to record: inout SessionRecord) throws {
         guard let known, known.transactionNumber >= stamp.transactionNumber else { return }
         try requireNotBefore(known)
-        guard !known.isExpired else {
-            throw QueryError(.incompleteTransactionHistory, "the results of this write are no longer kept")
-        }
+        try requireResults(of: known)
         record.add(known)
     }
 
@@ -117,6 +110,7 @@ struct RetryableWrite {
             ]
             for case let known? in records where known.transactionNumber >= stamp.transactionNumber {
                 try requireNotBefore(known)
+                try requireResults(of: known)
                 guard let last = known.executed.last?.upperBound else { continue }
                 for statement in statements where statement <= last && record.result(of: statement) == nil {
                     if let result = known.result(of: statement) { record.add(statement, result) }
@@ -140,6 +134,14 @@ struct RetryableWrite {
             }
         }
         return record
+    }
+
+    private func requireResults(of known: SessionRecord) throws {
+        guard known.isExpired else { return }
+        throw QueryError(
+            .incompleteTransactionHistory,
+            "the results of txnNumber \(stamp.transactionNumber) are no longer kept, so it is not known which of its "
+                + "statements were carried out")
     }
 
     private func requireNotBefore(_ known: SessionRecord) throws {

@@ -29,6 +29,9 @@ struct SessionID: Hashable {
         (high, low) = (Self.mix(high, UInt64(part)), Self.mix(low, ~UInt64(part)))
     }
 
+    /// Under which a session's last commit is remembered, for a client that asks again.
+    init(lastCommitOf stamp: SessionStamp) { self.init(stamp, part: .max) }
+
     /// Different for each part, and as evenly spread as sessions are (the finalizer of SplitMix64).
     private static func mix(_ value: UInt64, _ part: UInt64) -> UInt64 {
         var mixed = value ^ (part &* 0x9E37_79B9_7F4A_7C15)
