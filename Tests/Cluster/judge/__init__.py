@@ -1,0 +1,1 @@
+"""Puts seeded random commands to Cairn and to a real MongoDB, and compares the answers."""
