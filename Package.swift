@@ -60,6 +60,7 @@ let package = Package(
         .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
         .systemLibrary(name: "CZstd", pkgConfig: "libzstd", providers: [.apt(["libzstd-dev"])]),
         .systemLibrary(name: "CPCRE2", pkgConfig: "libpcre2-8", providers: [.apt(["libpcre2-dev"])]),
+        .systemLibrary(name: "CDecimal", providers: [.apt(["libintelrdfpmath-dev"])]),
         .systemLibrary(name: "CMalloc"),
         .systemLibrary(name: "CDirectIO"),
         .target(name: "CCRC32C"),
@@ -88,7 +89,7 @@ let package = Package(
 
         // The cores: synchronous, deterministic, without sockets, clocks, threads or randomness of their own.
         .target(name: "CairnBase", swiftSettings: swiftSettings),
-        .target(name: "CairnBSON", swiftSettings: swiftSettings),
+        .target(name: "CairnBSON", dependencies: ["CDecimal"], swiftSettings: swiftSettings),
         .target(
             name: "CairnWire", dependencies: ["CCRC32C", "CSnappy", "CZlib", "CairnBSON", "CairnBase"],
             swiftSettings: swiftSettings),
@@ -115,7 +116,7 @@ let package = Package(
         .target(
             name: "CairnQuery",
             dependencies: [
-                "CPCRE2", "CStepCount", "CairnBSON",
+                "COpenSSL", "CPCRE2", "CStepCount", "CairnBSON",
                 .product(name: "Algorithms", package: "swift-algorithms"),
             ], swiftSettings: swiftSettings,
             // Collations are those of the ICU that comes with the toolchain.

@@ -28,7 +28,7 @@ struct FieldPath: Sendable, Hashable, CustomStringConvertible {
     let components: [Component]
     let string: String
 
-    /// - Throws: code 15998 for an empty component, 15 when it has too many.
+    /// - Throws: code 40352 for no text, 15998 for an empty component, 15 when it has too many.
     init(_ string: String) throws(QueryError) {
         try Self.checkBytes(string)
         self.string = string
@@ -36,7 +36,7 @@ struct FieldPath: Sendable, Hashable, CustomStringConvertible {
         for part in Self.parts(of: string) {
             guard !part.isEmpty else {
                 throw QueryError(
-                    .emptyFieldPathComponent,
+                    string.isEmpty ? ErrorCode(40352) : .emptyFieldPathComponent,
                     string.isEmpty
                         ? "FieldPath cannot be constructed with empty string"
                         : "FieldPath field names may not be empty strings: '\(string)'")
@@ -137,12 +137,20 @@ struct FieldPath: Sendable, Hashable, CustomStringConvertible {
         }
     }
 
+    /// The value at the path where an array is a document like others, with its positions as names.
+    func literalValue(in value: Value) -> Value? {
+        components.reduce(Value?.some(value)) { ($0?.asDocument ?? $0?.asArray?.document)?[$1.name] }
+    }
+
     /// Every value at the path, through arrays on the way, as joins follow it: an array at the end stands for its elements, and a number
     /// behind an array is a position in it.
-    func allValues(in document: Document) -> [Value] {
+    ///
+    /// - Parameter withArrays: whether an array at the end stands for itself too, as in a filter.
+    func allValues(in document: Document, withArrays: Bool = false) -> [Value] {
         var values: [Value] = []
         func take(_ value: Value) {
-            if case .array(let array) = value { values += array } else { values.append(value) }
+            if case .array(let array) = value { values += array }
+            if withArrays || value.type != .array { values.append(value) }
         }
         func visit(_ document: Document, _ start: Int) {
             guard var value = document[components[start].name] else { return }

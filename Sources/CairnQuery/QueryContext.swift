@@ -37,6 +37,21 @@ public struct QueryContext: Sendable {
     /// Whether the time and the user are not known yet, so that no constant may be made of them.
     private(set) var isOutsideCommand = false
 
+    /// False for the `let` of a command.
+    private(set) var hasDocument = true
+
+    /// Evaluates one variable of a command's `let`, which later ones may then use.
+    ///
+    /// - Returns: its value; undefined for one that is missing.
+    package mutating func define(_ name: String, as expression: Value) throws(QueryError) -> Value {
+        try VariableScope.checkUserName(name)
+        hasDocument = false
+        defer { hasDocument = true }
+        let value = try Expression(parsing: expression, context: self).evaluate(Document()) ?? .undefined
+        variables.append((name, value))
+        return value
+    }
+
     /// For a filter that is parsed without the command that is going to use it.
     package static func outsideCommand(_ collation: Collation?) -> QueryContext {
         var context = QueryContext()

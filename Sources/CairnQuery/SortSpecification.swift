@@ -30,12 +30,14 @@ public struct SortSpecification: Sendable {
             switch element.value {
             case .document(let inner) where inner.contains("$meta"):
                 throw QueryError(.badValue, "$meta sort is not supported: there is no text index")
-            case .document, .array:
+            case let value where name == "$natural" && value != 1 && value != -1:
+                throw QueryError(.badValue, "$natural sort cannot be set to a value other than -1 or 1.")
+            case let value where !value.isNumber:
                 throw QueryError(
                     ErrorCode(15974), "Illegal key in $sort specification: \(name): \(brief: element.value)")
             default: break
             }
-            guard let direction = element.value.int64Exactly, direction == 1 || direction == -1 else {
+            guard let direction = element.value.nearestCount, direction == 1 || direction == -1 else {
                 throw QueryError(
                     ErrorCode(15975), "$sort key ordering must be 1 (for ascending) or -1 (for descending)")
             }
@@ -46,9 +48,6 @@ public struct SortSpecification: Sendable {
                 return
             }
             if name == "$natural" { throw QueryError(.badValue, "$natural sort cannot be combined with other keys") }
-            guard !name.isEmpty else {
-                throw QueryError(.emptyFieldPathComponent, "FieldPath cannot be constructed with empty string")
-            }
             parts.append(Part(path: try ExpressionParser.fieldPath(name), isDescending: direction == -1))
             guard parts.count <= 32 else { throw QueryError(.badValue, "too many compound keys") }
         }
@@ -187,7 +186,11 @@ enum ArrayOrder: Sendable {
         case .fields(let specification):
             let keys = try values.map { (value) throws(QueryError) in
                 try count(8)
-                return try specification.keyValues(of: value.asDocument ?? Document())
+                // Unlike a sort of documents, it compares an array as a whole.
+                let document = Value.document(value.asDocument ?? Document())
+                return try specification.parts.map { (part) throws(QueryError) in
+                    try (part.path.literalValue(in: document) ?? .null).meteredKey(under: specification.collation)
+                }
             }
             try sort { specification.compare(values: keys[$0], keys[$1]) }
         }

@@ -21,7 +21,7 @@ final class NodeShared: Sendable {
     let failPoints = FailPointTable()
     let standing = NodeStanding()
     let clock: NodeClock
-    let topology = NodeTopology()
+    let topology: NodeTopology
     let profiler = Profiler()
     let connectionCount = ConnectionCount()
     /// See ``RequestMemory``.
@@ -48,6 +48,7 @@ final class NodeShared: Sendable {
 
     init(configuration: NodeConfiguration, layout: ClusterLayout, arguments: [String], logger: Logger) {
         self.configuration = configuration
+        topology = NodeTopology(setName: configuration.replicaSet)
         commands = CommandTable(includesTestCommands: configuration.testCommandsEnabled)
         queryMemory = MemoryAccount(bytesMax: configuration.queryBytes(in: .read()))
         users = NodeUsers(configuration.users)

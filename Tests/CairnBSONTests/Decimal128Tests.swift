@@ -241,7 +241,7 @@ struct Decimal128Tests {
         #expect(rounded("2.145", .toNearestOrEven, 2) == "2.14")
         #expect(rounded("1234", .toNearestOrEven, -2) == "1.2E+3")
         #expect(rounded("1E-6000", .up, 0) == "1")
-        #expect(rounded("5", .towardZero, 3) == "5")
+        #expect(rounded("5", .towardZero, 3) == "5.000")
         #expect(rounded("NaN", .up, 0) == "NaN")
     }
 

@@ -150,9 +150,9 @@ import Testing
         try group.validate()
     }
 
-    @Test(arguments: ["$ne", "$nin", "$not", "$regex", "$size", "$all"])
+    @Test(arguments: ["$ne", "$nin", "$not", "$regex", "$size"])
     func whatCannotBeReasonedAboutIsRefused(name: String) throws {
-        let operands: [String: Value] = ["$nin": [1], "$not": ["$gt": 1], "$regex": "x", "$all": [1, 2]]
+        let operands: [String: Value] = ["$nin": [1], "$not": ["$gt": 1], "$regex": "x"]
         let filter = Document([("a", .document(Document([(name, operands[name] ?? 1)])))])
         let error = #expect(throws: QueryError.self) { try Filter(parsing: filter).checkPartialIndex() }
         #expect(error?.code == .cannotCreateIndex)

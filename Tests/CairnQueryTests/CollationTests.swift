@@ -206,15 +206,12 @@ extension Collation {
             parsing: [
                 ["$match": ["k": ["$ne": "Q"]]], ["$group": ["_id": "$k", "n": ["$sum": 1]]], ["$sort": ["_id": -1]],
             ], context: context)
-        try pipeline.checkCollation()
         let executor = pipeline.makeExecutor()
         for key in ["a", "B", "A", "á", "q", "b"] { executor.feed(["k": .string(BSONString(key))]) }
         executor.finishInput()
         var found: [Document] = []
         while case .document(let document) = try executor.poll() { found.append(document) }
         #expect(found == [["_id": "B", "n": 2], ["_id": "a", "n": 3]])
-        let refused = try Pipeline(parsing: [["$bucketAuto": ["groupBy": "$a", "buckets": 2]]], context: context)
-        #expect(throws: QueryError.self) { try refused.checkCollation() }
     }
 
     @Test(
@@ -243,7 +240,7 @@ extension Collation {
             (["locale": "en", "strength": 9], 2), (["locale": "en", "backwards": true, "strength": 1], 2),
             (["locale": "en", "caseFirst": "upper", "strength": 2], 2), (["locale": "en", "caseFirst": "middle"], 2),
             (["locale": "en", "alternate": "lifted"], 2), (["locale": "en", "frobs": 1], 40415),
-            (["locale": "en", "caseLevel": 1], 14), (["locale": "simple", "strength": 2], 2),
+            (["locale": "en", "caseLevel": 1], 14),
         ]
         for (document, code) in wrong {
             let error = #expect(throws: QueryError.self, "\(document)") { try Collation.parse(document) }

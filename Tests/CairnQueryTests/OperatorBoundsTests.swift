@@ -95,6 +95,7 @@ private struct Trial {
         "{'input': '$nulls', 'initialValue': ',', 'in': {'$concat': ['$$value', '$$value']}}",
         "{'input': '$numbers', 'sortBy': -1}", "{'input': '$objects', 'sortBy': {'a': -1, 'b': 1, 'c': 1}}",
         "{'input': '$numbers', 'n': '$many'}", "{'input': '$numbers', 'method': 'approximate', 'p': [0.5]}",
+        "{'input': '$numbers', 'method': 'approximate'}",
         "{'inputs': ['$nulls', '$nulls']}",
         "{'inputs': ['$nulls', []], 'useLongestLength': true, 'defaults': [0, '$digits']}",
         "{'input': '$wide', 'field': 'a'}", "{'input': '$wide', 'field': 'a', 'value': '$commas'}",

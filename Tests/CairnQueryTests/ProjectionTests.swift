@@ -63,9 +63,6 @@ import Testing
             code {
                 _ = try projected("{'a': [1, 2], 'b': [3]}", "{'a.$': 1}", filter: "{'$or': [{'a': 2}, {'b': 3}]}")
             } == ErrorCode(51246))
-        #expect(
-            code { try Projection(parsing: json("{'a.$': 1}")).check(with: Filter(parsing: json("{'b': 1}"))) }
-                == ErrorCode(31277))
     }
 
     @Test(arguments: [

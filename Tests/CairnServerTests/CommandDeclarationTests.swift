@@ -1,6 +1,7 @@
 import CairnBSON
 import CairnClient
 import CairnProtocol
+import CairnQuery
 import CairnRouter
 import Foundation
 import NIOPosix
@@ -24,12 +25,15 @@ import Testing
             switch command.specification.fields[0].kind {
             case .long: .int64(1)
             case .number: -1
-            case .array, .statements: []
+            case .array, .list: []
+            case .count(let range): .int64(range.lowerBound)
+            case .word(let words): .text(words[0])
             case .object: ["find": .text(collection)]
             default: .text(collection)
             }
         var body = Document([(command.name, own)])
         if case .field(let name) = command.specification.subject { body.append(name, .text(collection)) }
+        for field in command.specification.fields.dropFirst() where field.isRequired { body.append(field.name, 1) }
         return body
     }
 
@@ -61,9 +65,10 @@ import Testing
                     #expect(reply["code"] == 40415, "\(command.name): \(reply)")
                 }
                 let wrong = Value.date(milliseconds: 1)
-                for field in command.specification.fields.dropFirst() where !field.kind.accepts(wrong.type) {
+                for field in command.specification.fields.dropFirst() {
+                    if case .any = field.kind { continue }
                     let reply = try await ask(address, body.removing(field.name).appending(field.name, wrong))
-                    #expect(reply["code"] == 14, "\(command.name).\(field.name): \(reply)")
+                    #expect(reply["code"] == (field.name == "hint" ? 9 : 14), "\(command.name).\(field.name): \(reply)")
                 }
             }
         }

@@ -70,7 +70,7 @@ import Testing
             refusal(["update": "c"], sequences: [unknown])?.message
                 == "BSON field 'update.updatez' is an unknown field.")
         let wrong = OpMsg.Sequence(name: "let", documents: [])
-        #expect(refusal(["update": "c"], sequences: [wrong])?.code == .typeMismatch)
+        #expect(refusal(["update": "c"], sequences: [wrong])?.code == .badValue)
         let statement = OpMsg.Sequence(name: "updates", documents: [["q": [:], "u": [:], "mutli": true]])
         #expect(
             refusal(["update": "c"], sequences: [statement])?.message
@@ -92,7 +92,7 @@ import Testing
         arguments: [
             (["ping": 1, "apiVersion": "2"], 322), (["ping": 1, "apiStrict": true], 4_886_600),
             (["ping": 1, "apiVersion": 1], 14), (["ping": 1, "maxTimeMS": -1], 2),
-            (["ping": 1, "readConcern": ["level": "x"]], 9),
+            (["ping": 1, "readConcern": ["level": "x"]], 2),
             (["ping": 1, "readConcern": ["atClusterTime": .timestamp(Timestamp(rawValue: 1))]], 72),
             (["ping": 1, "writeConcern": ["w": true]], 9), (["ping": 1, "writeConcern": ["v": 1]], 40415),
             (["ping": 1, "lsid": 5], 14),

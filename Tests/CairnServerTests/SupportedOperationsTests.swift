@@ -96,8 +96,12 @@ struct SupportedOperationsTests {
     }
 
     private static func command(_ name: String) -> Support {
-        if name == "mapReduce" { return .refused(code: ErrorCode.commandNotSupported.rawValue, "use aggregate") }
-        return CommandTable()[BSONString(name)] == nil ? .unknown(code: ErrorCode.commandNotFound.rawValue) : .supported
+        guard let help = CommandTable()[BSONString(name)]?.help else {
+            return .unknown(code: ErrorCode.commandNotFound.rawValue)
+        }
+        let advice = help.trimmingPrefix("is refused: ").prefix { $0 != "," && $0 != ";" }
+        return help.hasPrefix("is refused: ")
+            ? .refused(code: ErrorCode.commandNotSupported.rawValue, String(advice)) : .supported
     }
 
     /// Operands of many shapes; a name whose parser takes one, or complains of its shape, is known.
@@ -143,7 +147,7 @@ struct SupportedOperationsTests {
     }
 
     private static func windowFunction(_ name: String) -> Support {
-        judge(unknown: { $0.message.contains("Unrecognized") || $0.message.contains("unknown") }) {
+        judge(unknown: { $0.message.contains("Unrecognized window function") }) {
             (operand) throws(QueryError) in
             _ = try Pipeline(parsing: [
                 ["$setWindowFields": ["sortBy": ["t": 1], "output": ["a": .document(Document([(name, operand)]))]]]

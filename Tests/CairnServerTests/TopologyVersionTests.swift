@@ -38,8 +38,8 @@ import Testing
     @Test func theCounterGrowsOnceWhenTheNodeBeginsToShutDown() {
         let topology = NodeTopology()
         let before = topology.version
-        topology.beginShutdown()
-        topology.beginShutdown()
+        topology.change(on: []) { $0.isShuttingDown = true }
+        topology.change(on: []) { $0.isShuttingDown = true }
         #expect(topology.isShuttingDown)
         #expect(topology.version.counter == before.counter + 1)
         #expect(topology.version.processID == before.processID)

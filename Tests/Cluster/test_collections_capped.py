@@ -141,8 +141,8 @@ def test_options_are_checked(db):
     assert code(db.command, "create", "c", capped=True) == 72
     assert code(db.command, "create", "c", size=1000) == 72
     assert code(db.command, "create", "c", max=10) == 72
-    assert code(db.command, "create", "c", capped=True, size=0) == 51024
-    assert code(db.command, "create", "c", capped=True, size=2**51) == 51024
+    assert code(db.command, "create", "c", capped=True, size=0) == 2
+    assert code(db.command, "create", "c", capped=True, size=2**51) == 2
     assert code(db.command, "create", "c", capped=True, size=1000, max=2**31) == 2
     assert code(db.command, "create", "c", capped=True, size=1000, placement="spread") == 72
     assert code(db.command, "create", "c", timeseries={"timeField": "t"}) == 115
@@ -169,7 +169,7 @@ def test_coll_mod_changes_the_limits(db, log):
     assert log.options() == {"capped": True, "size": 50}
     db.plain.insert_one({})
     assert code(db.command, "collMod", "plain", cappedSize=1000) == 72
-    assert code(db.command, "collMod", "log", cappedSize=0) == 51024
+    assert code(db.command, "collMod", "log", cappedSize=0) == 2
     check(db)
 
 

@@ -63,7 +63,7 @@ def test_unknown_fields_of_statements_are_refused(db):
     [
         ({"find": "c", "limit": "1"}, "BSON field 'find.limit' is the wrong type 'string', expected types '[long, int, decimal, double']"),
         ({"find": "c", "filter": []}, "BSON field 'find.filter' is the wrong type 'array', expected type 'object'"),
-        ({"find": "c", "singleBatch": "x"}, "BSON field 'find.singleBatch' is the wrong type 'string', expected types '[bool, long, int, decimal, double']"),
+        ({"find": "c", "singleBatch": "x"}, "BSON field 'find.singleBatch' is the wrong type 'string', expected type 'bool'"),
         ({"aggregate": "c", "pipeline": {}, "cursor": {}}, "BSON field 'aggregate.pipeline' is the wrong type 'object', expected type 'array'"),
         ({"getMore": 1, "collection": "c"}, "BSON field 'getMore.getMore' is the wrong type 'int', expected type 'long'"),
         ({"distinct": "c", "key": 1}, "BSON field 'distinct.key' is the wrong type 'int', expected type 'string'"),
@@ -125,14 +125,14 @@ def test_read_concern_levels(db, level):
 @pytest.mark.parametrize(
     "concern, code",
     [
-        ({"level": "strong"}, 9), ({"level": 5}, 14), ({"depth": 1}, 72), ("local", 9),
+        ({"level": "strong"}, 2), ({"level": 5}, 14), ({"depth": 1}, 40415), ("local", 14),
         ({"afterClusterTime": 5}, 14),
     ])
 def test_read_concerns_that_mean_nothing_are_refused(db, concern, code):
     assert refusal(db, {"find": "c", "readConcern": concern})["code"] == code
 
 
-@pytest.mark.parametrize("concern, code", [({"w": True}, 9), ({"w": -1}, 9), ({"w": 51}, 9), ({"j": "x"}, 14), ({"foo": 1}, 40415), (1, 9)])
+@pytest.mark.parametrize("concern, code", [({"w": True}, 9), ({"w": -1}, 9), ({"w": 51}, 9), ({"j": "x"}, 14), ({"foo": 1}, 40415), (1, 14)])
 def test_write_concerns_that_mean_nothing_are_refused_before_the_write(db, concern, code):
     assert refusal(db, {"insert": "c", "documents": [{}], "writeConcern": concern})["code"] == code
     assert db.c.count_documents({}) == 0

@@ -184,8 +184,8 @@ def test_sessions_as_a_stage(node):
 @pytest.mark.parametrize(
     "database, target, stage, expected",
     [
-        ("admin", "c", {"$currentOp": {}}, 73), ("test", 1, {"$currentOp": {}}, 73), ("admin", 1, {"$currentOp": {"foo": True}}, 9),
-        ("admin", 1, {"$currentOp": {"allUsers": 1}}, 9), ("admin", 1, {"$currentOp": 1}, 9),
+        ("admin", "c", {"$currentOp": {}}, 73), ("test", 1, {"$currentOp": {}}, 73), ("admin", 1, {"$currentOp": {"foo": True}}, 40415),
+        ("admin", 1, {"$currentOp": {"allUsers": 1}}, 14), ("admin", 1, {"$currentOp": 1}, 14),
         ("test", 1, {"$indexStats": {}}, 73), ("test", "c", {"$indexStats": {"a": 1}}, 28803),
         ("test", "c", {"$listLocalSessions": {}}, 73), ("test", "c", {"$listSessions": {}}, 73),
         ("admin", 1, {"$listLocalSessions": {"foo": 1}}, 40415),

@@ -59,7 +59,6 @@ def test_aggregate_compares_under_it(words):
         collation=LOOSE))
     assert [(g["_id"].lower().replace("á", "a"), g["n"]) for g in groups] == [("apple", 3), ("banana", 2), ("cherry", 1)]
     assert [d["w"] for d in words.aggregate([{"$sort": {"w": -1}}, {"$limit": 2}], collation=LOOSE)] == ["Zebra", "cherry"]
-    assert code(words.aggregate, [{"$bucketAuto": {"groupBy": "$w", "buckets": 2}}], collation=LOOSE) == 115
 
 
 def test_an_index_is_used_under_its_own_collation(words):

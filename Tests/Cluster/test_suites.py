@@ -31,6 +31,9 @@ PYMONGO += ["causal_consistency", "transactions", "transactions_unified", "chang
 PYMONGO_CLOSED = [
     "auth", "auth_spec", "credential_disclosure", "database", "saslprep", "session", "sessions_unified", "ssl",
 ]
+# These run against nodes that answer as a replica set.
+PYMONGO_SET = ["collection", "cursor", "read_preferences", "retryable_writes_unified", "session", "streaming_protocol"]
+PYMONGO_SET += ["causal_consistency", "transactions"]
 # Compares what it makes of each command itself with what the server says.
 MONGOMOCK = ["_mongomock", "_bulk_operations", "_gridfs"]
 
@@ -149,6 +152,19 @@ def closed_server(pymongo_suite):
 def test_pymongo_with_users_and_tls(file, pymongo_suite, closed_server):
     environment = {"DB_IP": "localhost", "DB_PORT": str(closed_server.base), "PYTEST_ADDOPTS": "-m 'default or auth'"}
     check(pymongo_suite.run(f"test/test_{file}.py", environment))
+
+
+@pytest.fixture(scope="module")
+def replica_set():
+    with running(Cluster(environment={**AS_INSTALLED, "CAIRN_CLUSTER_REPLICA_SET": "rs0"})) as cluster:
+        cluster.settle()
+        yield cluster
+
+
+@pytest.mark.parametrize("file", PYMONGO_SET)
+@pytest.mark.largest_documents
+def test_pymongo_with_a_replica_set(file, pymongo_suite, replica_set):
+    check(pymongo_suite.run(f"test/test_{file}.py", {"DB_IP": "127.0.0.1", "DB_PORT": str(replica_set.base)}))
 
 
 @pytest.mark.parametrize("file", MONGOMOCK)

@@ -169,6 +169,11 @@ HOSTS = {"hostManager", "clusterAdmin", "root"}
 OTHERS = {
     "shardCollection": ("shop.c", SHARDING),
     "enableSharding": ("shop", SHARDING),
+    **dict.fromkeys(["listShards", "balancerStatus", "getDefaultRWConcern"], (1, MEMBERS | {"clusterMonitor"})),
+    **dict.fromkeys(["replSetGetStatus", "replSetGetConfig"], (1, MEMBERS | {"clusterMonitor"})),
+    **dict.fromkeys(["setDefaultRWConcern", "getClusterParameter", "setClusterParameter"], ("*", MEMBERS)),
+    "setFeatureCompatibilityVersion": ("8.0", MEMBERS),
+    "connPoolStats": (1, {"clusterMonitor", "clusterAdmin", "root"}),
     "cairnStatus": (1, MONITORS),
     "cairnDataKeys": (1, MONITORS | {"restore"}),
     "cairnRotateKey": (1, HOSTS),
@@ -184,19 +189,19 @@ OTHERS = {
     "cairnLowerRequirements": (1, MEMBERS & HOSTS),
     "killAllSessionsByPattern": ([{"users": NOBODY}], HOSTS),
     "cairnGroupCall": (1, set()),
-    **dict.fromkeys(
-        ["cairnAddNode", "cairnRejoinNode", "cairnDrainNode"], (1, MEMBERS)
-    ),
+    **dict.fromkeys(["cairnAddNode", "cairnRejoinNode", "cairnDrainNode"], (1, MEMBERS)),
     **dict.fromkeys(["cairnSetReplicas", "cairnActivateNode"], (1, MEMBERS)),
     **dict.fromkeys(["cairnReplaceNode", "cairnRemoveNode"], (1, MEMBERS)),
 }
 FOR_ANYONE = {"hello", "isMaster", "ping", "saslStart", "saslContinue", "logout"}
-FOR_ANYONE |= {"authenticate", "connectionStatus", "buildInfo"}
+FOR_ANYONE |= {"authenticate", "connectionStatus", "buildInfo", "replSetInitiate"}
 # They are about the caller's own cursors and sessions, or say what any driver has to know.
 FOR_ANY_USER = {
     "abortTransaction",
     "commitTransaction",
     "whatsmyuri",
+    "isdbgrid",
+    "filemd5",
     "listCommands",
     "getLastError",
     "getMore",
@@ -284,18 +289,15 @@ def test_E12_a_stranger_may_only_say_hello_and_log_in(closed):
     for name in closed.owner.admin.command("listCommands")["commands"]:
         for database in ("admin", "shop"):
             reply = raw_command(closed.addresses[0], {name: 1, "$db": database})
-            assert (reply.get("code") != 13) == (name in FOR_ANYONE), (name, reply)
+            is_open = name in FOR_ANYONE and (name, database) != ("replSetInitiate", "shop")
+            assert (reply.get("code") != 13) == is_open, (name, reply)
 
 
 if __name__ == "__main__":
     root = MongoClient(sys.argv[1])
     host, port = root.address
-    users = clients(
-        root, lambda name: MongoClient(host, port, username=name, password=PASSWORD)
-    )
+    users = clients(root, lambda name: MongoClient(host, port, username=name, password=PASSWORD))
     version = root.server_info()["version"]
     lines = [f"# The roles that MongoDB {version} does not refuse with code 13."]
-    lines += [
-        f"{name}: {' '.join(admitted(users, *case))}" for name, case in CASES.items()
-    ]
+    lines += [f"{name}: {' '.join(admitted(users, *case))}" for name, case in CASES.items()]
     TABLE.write_text("\n".join(lines) + "\n")

@@ -22,6 +22,8 @@ cluster:
   # Bytes on the disk at which a collection is spread over all groups, while clients use it. Until then it is whole in
   # one group, with the others of its database. 0 spreads every new collection from the start.
   spread-at-bytes: 536870912
+  # Drivers see the nodes as the members of this replica set, and without it as routers.
+  # replica-set: rs0
 
 node:
   # Threads that serve clients and groups. One is best where nodes share the cores of a machine.

@@ -3,7 +3,7 @@
 # install_packages build|test|package|demo|compare|faults|bench-NAME: makes sure that the Debian packages for that
 # purpose are installed. Where it may not install them it prints the one command that does, and fails.
 install_packages() {
-    local wanted=(libpcre2-dev libsnappy-dev libssl-dev libzstd-dev zlib1g-dev) missing=() package
+    local wanted=(libintelrdfpmath-dev libpcre2-dev libsnappy-dev libssl-dev libzstd-dev zlib1g-dev) missing=() package
     case $1 in
     test) wanted+=(python3 python3-venv faketime gcc iproute2 openssl) ;;
     package) wanted+=(binutils dpkg-dev patchelf) ;;

@@ -52,46 +52,4 @@ extension Decimal128 {
         let order = remainder == half ? (sticky ? 1 : 0) : (remainder < half ? -1 : 1)
         return (quotient, remainder != 0 || sticky, order)
     }
-
-    /// The value with no more than `places` digits behind the point (negative: that many zeros before it).
-    ///
-    /// Source of the rules: MongoDB's `$round` (to nearest or even), `$trunc` (toward zero), `$floor`, `$ceil`.
-    public func rounded(_ rule: FloatingPointRoundingRule = .toNearestOrEven, places: Int = 0) -> Decimal128 {
-        guard isFinite else { return self }
-        let parts = self.parts
-        let target = -places
-        guard parts.exponent < target else { return self }
-        let drop = target - parts.exponent
-        let (quotient, lost, order) = Self.divided(parts.coefficient, byPowerOfTen: drop, sticky: false)
-        let up: Bool
-        switch rule {
-        case .toNearestOrEven: up = order > 0 || (order == 0 && lost && quotient & 1 == 1)
-        case .toNearestOrAwayFromZero: up = order > 0 || (order == 0 && lost)
-        case .towardZero: up = false
-        case .awayFromZero: up = lost
-        case .up: up = lost && !parts.negative
-        case .down: up = lost && parts.negative
-        @unknown default: up = order > 0
-        }
-        var inexact = false
-        return Self.rounded(
-            negative: parts.negative, up ? quotient + 1 : quotient, exponent: target, inexact: &inexact)
-    }
-
-    /// The double with no more than `places` digits behind the point, by its exact value: 1.005 is a little less than it reads as, and
-    /// becomes 1.0 with two places.
-    public static func rounded(_ number: Double, _ rule: FloatingPointRoundingRule, places: Int) -> Double {
-        guard number.isFinite, let shortest = Decimal128(rounding: "\(number)") else { return number }
-        let order = compare(shortest, number)
-        guard order != 0 else { return shortest.rounded(rule, places: places).doubleValue }
-        // The shortest text of a double has 17 digits at most, so there is room to say on which side of it the number is.
-        let parts = shortest.parts
-        let isTooLarge = (order > 0) != parts.negative
-        let coefficient = parts.coefficient * PowerOfTen.power(8)
-        let exact = Decimal128(
-            packing: Parts(
-                negative: parts.negative, coefficient: isTooLarge ? coefficient - 1 : coefficient + 1,
-                exponent: parts.exponent - 8))
-        return exact.rounded(rule, places: places).doubleValue
-    }
 }

@@ -142,7 +142,6 @@ extension Query {
         let arguments = try FindArguments(body)
         let context = queryContext(of: arguments)
         let pipeline = try Pipeline(parsing: stages, context: context, allowsInternal: true)
-        try pipeline.checkCollation()
         let leading = try pipeline.leading()
         if pipeline.startsWithDocuments {
             let nothing = PlanChoice(winner: Plan(access: .nothing, providesSort: true))

@@ -28,7 +28,6 @@ extension Query {
         let projection = try arguments.projection.flatMap {
             $0.isEmpty ? nil : try Projection(parsing: $0, context: context)
         }
-        try projection?.check(with: filter)
         let source = RecordSource(view: view, collection: collection, access: .tail(after: position))
         let wanted = min(
             arguments.batchSize.flatMap { $0 == 0 ? nil : $0 } ?? .max, arguments.limit == 0 ? .max : arguments.limit)

@@ -140,7 +140,6 @@ final class QueryStream: DocumentStream {
         projection = try arguments.projection.flatMap {
             $0.isEmpty ? nil : try Projection(parsing: $0, context: context)
         }
-        try projection?.check(with: filter)
         skip = arguments.skip
         remaining = arguments.limit == 0 ? nil : arguments.limit
         wanted = arguments.wanted

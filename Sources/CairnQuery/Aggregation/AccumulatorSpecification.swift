@@ -37,6 +37,9 @@ struct AccumulatorSpecification: Sendable {
         guard document.count == 1 else {
             throw QueryError(ErrorCode(40238), "The field '\(name)' must specify one accumulator")
         }
+        guard element.type != .array else {
+            throw QueryError(ErrorCode(40237), "The \(element.name) accumulator is a unary operator")
+        }
         try self.init(name: name, operator: element.name.string, operand: element.value, scope: &scope)
     }
 
@@ -45,27 +48,12 @@ struct AccumulatorSpecification: Sendable {
     ) throws(QueryError) {
         self.name = name
         collation = scope.context.collation
-        func plain() throws(QueryError) -> ExpressionProgram {
-            if case .array = operand {
-                throw QueryError(ErrorCode(40237), "The \(accumulator) accumulator is a unary operator")
-            }
-            return try ExpressionProgram(parsing: operand, scope: &scope)
+        func program(_ value: Value?) throws(QueryError) -> ExpressionProgram {
+            try ExpressionProgram(parsing: value ?? .null, scope: &scope)
         }
-        func fields(_ names: [String]) throws(QueryError) -> Document {
-            guard case .document(let document) = operand else {
-                throw QueryError(
-                    ErrorCode(5_787_900), "specification must be an object; found \(accumulator): \(brief: operand)")
-            }
-            for element in document where !names.contains(element.name.string) {
-                throw QueryError(ErrorCode(5_787_901), "Unknown argument for \(accumulator) operator: \(element.name)")
-            }
-            return document
-        }
-        func expression(_ document: Document, _ field: String) throws(QueryError) -> ExpressionProgram {
-            guard let value = document[field] else {
-                throw QueryError(ErrorCode(5_787_906), "Missing value for '\(field)' in \(accumulator)")
-            }
-            return try ExpressionProgram(parsing: value, scope: &scope)
+        func plain() throws(QueryError) -> ExpressionProgram { try program(operand) }
+        func fields(_ names: [String], _ codes: ArgumentCodes) throws(QueryError) -> Document {
+            try ExpressionParser(scope: scope).fields(operand, accumulator, names, required: names.count, codes: codes)
         }
         switch accumulator {
         case "$sum": (kind, input) = (.sum, try plain())
@@ -85,7 +73,6 @@ struct AccumulatorSpecification: Sendable {
             }
             (kind, input) = (.count, try ExpressionProgram(parsing: 1, scope: &scope))
         case "$firstN", "$lastN", "$minN", "$maxN":
-            let document = try fields(["input", "n"])
             let which: SeveralAccumulator.Kind =
                 switch accumulator {
                 case "$firstN": .first
@@ -93,57 +80,47 @@ struct AccumulatorSpecification: Sendable {
                 case "$minN": .least
                 default: .greatest
                 }
-            kind = .several(which, limit: try expression(document, "n"))
-            input = try expression(document, "input")
+            let document = try fields(["n", "input"], which.codes)
+            (kind, input) = (.several(which, limit: try program(document["n"])), try program(document["input"]))
         case "$top", "$topN", "$bottom", "$bottomN":
             let hasLimit = accumulator.hasSuffix("N")
-            let document = try fields(hasLimit ? ["sortBy", "output", "n"] : ["sortBy", "output"])
+            let document = try fields(
+                ["output", "sortBy"] + (hasLimit ? ["n"] : []),
+                ArgumentCodes(notObject: 5_788_001, unknown: 5_788_002, missing: 5_788_004, 5_788_005, 5_788_003))
             guard case .document(let sortBy)? = document["sortBy"] else {
-                throw QueryError(
-                    ErrorCode(5_788_604), "expected 'sortBy' to already be an object in the arguments to \(accumulator)"
-                )
+                throw QueryError(ErrorCode(10065), "'sortBy' of \(accumulator) must be an object")
             }
             kind = .ranked(
                 try SortSpecification(parsing: sortBy, collation: collation),
-                wantsLast: accumulator.hasPrefix("$bottom"),
-                limit: hasLimit ? try expression(document, "n") : nil)
-            input = try expression(document, "output")
+                wantsLast: accumulator.hasPrefix("$bottom"), limit: hasLimit ? try program(document["n"]) : nil)
+            input = try program(document["output"])
         case "$percentile", "$median":
-            let document = try fields(accumulator == "$median" ? ["input", "method"] : ["input", "method", "p"])
-            guard document["method"]?.stringValue == "approximate" else {
-                throw QueryError(.badValue, "Currently only 'approximate' can be used as percentile 'method'.")
-            }
-            var ranks = [0.5]
-            if accumulator == "$percentile" {
-                var p: Value?
-                if let given = document["p"] {
-                    p = try ExpressionProgram(parsing: given, scope: &scope).constant ?? nil
-                }
-                guard case .array(let array)? = p, !array.isEmpty else {
-                    throw QueryError(
-                        ErrorCode(7_750_301),
-                        "The $percentile 'p' field must be an array of numbers from [0.0, 1.0], but found: "
-                            + "\(brief: document["p"] ?? .null)"
-                    )
-                }
-                ranks = []
-                for value in array {
-                    guard let rank = value.numericDouble, rank >= 0, rank <= 1 else {
-                        throw QueryError(
-                            ErrorCode(7_750_303),
-                            "The $percentile 'p' field must be an array of numbers from [0.0, 1.0], but found: "
-                                + "\(brief: value)"
-                        )
-                    }
-                    ranks.append(rank)
-                }
-            }
-            kind = .percentile(ranks, isSingle: accumulator == "$median")
-            input = try expression(document, "input")
+            let (ranks, given) = try Self.percentile(accumulator, operand, &scope)
+            (kind, input) = (.percentile(ranks, isSingle: accumulator == "$median"), try program(given))
         case "$accumulator":
             throw QueryError(.notImplemented, "$accumulator is not supported: this server runs no JavaScript")
         default: throw QueryError(ErrorCode(15952), "unknown group operator '\(accumulator)'")
         }
+    }
+
+    /// Reads the arguments of `$percentile` or `$median`.
+    static func percentile(_ name: String, _ operand: Value, _ scope: inout VariableScope) throws(QueryError)
+        -> (ranks: [Double], input: Value)
+    {
+        var fields = [DeclaredField("input"), DeclaredField("method", .word(["approximate"]), isRequired: true)]
+        if name == "$percentile" { fields.append(DeclaredField("p", isRequired: true)) }
+        let document = try fields.read(
+            operand, as: name, notObject: ErrorCode(name == "$median" ? 7_436_201 : 7_436_200))
+        guard let input = document["input"] else { throw DeclaredField.missing("\(name).input") }
+        guard let given = document["p"] else { return ([0.5], input) }
+        let array = (try ExpressionProgram(parsing: given, scope: &scope).constant ?? nil)?.asArray ?? []
+        let ranks = array.compactMap(\.numericDouble).filter((0...1).contains)
+        guard !ranks.isEmpty, ranks.count == array.count else {
+            throw QueryError(
+                ErrorCode(array.isEmpty ? 7_750_301 : 7_750_303),
+                "The $percentile 'p' field must be an array of numbers from [0.0, 1.0], but found: \(brief: given)")
+        }
+        return (ranks, input)
     }
 
     /// How the accumulator is carried along windows that move.
@@ -188,7 +165,11 @@ struct AccumulatorSpecification: Sendable {
     }
 
     private static func limit(_ program: ExpressionProgram, _ group: Value?) throws(QueryError) -> Int {
-        try count(try program.evaluate(group?.asDocument ?? Document()))
+        let value = try program.evaluate(group?.asDocument ?? Document())
+        guard let count = value?.intExactly, count > 0 else {
+            throw QueryError(ErrorCode(7_548_606), "'n' must be a positive integer, found \(brief: value ?? .null)")
+        }
+        return count
     }
 
     /// How many values an operator shall give.
@@ -197,7 +178,8 @@ struct AccumulatorSpecification: Sendable {
             throw QueryError(
                 ErrorCode(5_787_902), "Value for 'n' must be of integral type, but found \(brief: value ?? .null)")
         }
-        guard let count = value.int64Exactly.flatMap({ Int(exactly: $0) }) else {
+        _ = try Numbers.coerced(value)
+        guard let count = value.intExactly else {
             throw QueryError(ErrorCode(5_787_903), "Value for 'n' must be of integral type, but found \(brief: value)")
         }
         guard count > 0 else {
@@ -256,8 +238,8 @@ extension ExpressionOperators {
         "$lastN": collated { several(.last, $0) },
         "$minN": collated { several(.least, $0) },
         "$maxN": collated { several(.greatest, $0) },
-        "$median": percentile(isMedian: true),
-        "$percentile": percentile(isMedian: false),
+        "$median": percentile,
+        "$percentile": percentile,
     ]
 
     private static func over(_ make: @escaping @Sendable () -> Accumulator) -> Parse {
@@ -273,12 +255,11 @@ extension ExpressionOperators {
     }
 
     private static func several(_ kind: SeveralAccumulator.Kind, _ collation: Collation?) -> Parse {
-        named(["input", "n"], required: 2) { (values) throws(QueryError) in
-            guard let input = values[0], !input.isNullish else { return .null }
-            guard case .array(let array) = input else {
-                throw QueryError(ErrorCode(5_788_200), "input must be an array, found \(input.type.alias)")
+        named(["n", "input"], required: 2, codes: kind.codes) { (values) throws(QueryError) in
+            let limit = try AccumulatorSpecification.count(values[0])
+            guard case .array(let array)? = values[1] else {
+                throw QueryError(ErrorCode(5_788_200), "input must be an array, found \(typeName(values[1]))")
             }
-            let limit = try AccumulatorSpecification.count(values[1])
             let accumulator = SeveralAccumulator(kind: kind, limit: limit, collation: collation)
             try add(array, to: accumulator, keeping: limit)
             return accumulator.result()
@@ -300,27 +281,26 @@ extension ExpressionOperators {
         }
     }
 
-    private static func percentile(isMedian: Bool) -> Parse {
-        named(["input", "method", "p"], required: 2) { (values) throws(QueryError) in
-            var ranks = [0.5]
-            if !isMedian {
-                guard case .array(let array)? = values[2] else {
-                    throw QueryError(
-                        ErrorCode(7_750_301), "The $percentile 'p' field must be an array of numbers from [0.0, 1.0]")
-                }
-                ranks = array.compactMap(\.numericDouble).filter { $0 >= 0 && $0 <= 1 }
-                guard ranks.count == array.count, !ranks.isEmpty else {
-                    throw QueryError(
-                        ErrorCode(7_750_303), "The $percentile 'p' field must be an array of numbers from [0.0, 1.0]")
-                }
-            }
-            let accumulator = PercentileAccumulator(ranks: ranks, isSingle: isMedian)
-            if case .array(let array)? = values[0] {
+    private static let percentile: Parse = { (parser, value, name) throws(QueryError) in
+        let (ranks, input) = try AccumulatorSpecification.percentile(name, value, &parser.scope)
+        let operand = try parser.parse(input)
+        let function: ExpressionNode.Unary = { (value) throws(QueryError) in
+            let accumulator = PercentileAccumulator(ranks: ranks, isSingle: name == "$median")
+            if case .array(let array)? = value {
                 try add(array, to: accumulator, keeping: .max, bytes: MemoryLayout<Double>.stride)
             } else {
-                accumulator.add(values[0])
+                accumulator.add(value)
             }
             return accumulator.result()
         }
+        return parser.folded(.unary(function, operand), [operand])
+    }
+}
+
+extension SeveralAccumulator.Kind {
+    fileprivate var codes: ArgumentCodes {
+        ArgumentCodes(
+            notObject: self == .first || self == .last ? 5_787_801 : 5_787_900, unknown: 5_787_901,
+            missing: 5_787_906, 5_787_907)
     }
 }

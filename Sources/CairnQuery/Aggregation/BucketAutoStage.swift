@@ -15,14 +15,16 @@ final class BucketAutoRunner: BlockingRunner {
     private let specification: BucketAutoSpecification
     private let bytesMax: Int
     private let share: MemoryShare
-    private var entries: [(value: Value, document: Document)] = []
+    private let collation: Collation?
+    /// The key is the value under the collation.
+    private var entries: [(value: Value, key: Value, number: Int, document: Document)] = []
     private var bytes = 0
     private var results: [Document] = []
     private var position = 0
 
     init(_ specification: BucketAutoSpecification, _ upstream: StageRunner, _ context: QueryContext) {
         self.specification = specification
-        bytesMax = context.memoryBytesMax
+        (bytesMax, collation) = (context.memoryBytesMax, context.collation)
         share = MemoryShare(context.memory)
         super.init(upstream)
     }
@@ -30,7 +32,7 @@ final class BucketAutoRunner: BlockingRunner {
     override func take(_ document: Document) throws(QueryError) {
         let value = try specification.groupBy.evaluate(document) ?? .null
         if specification.granularity != nil { try Self.checkNumber(value) }
-        entries.append((value, document))
+        entries.append((value, try value.meteredKey(under: collation), entries.count, document))
         bytes += document.byteCount + 128
         if bytes > bytesMax { throw Self.memoryExceeded("$bucketAuto", bytesMax) }
         try share.hold(bytes)
@@ -71,12 +73,10 @@ final class BucketAutoRunner: BlockingRunner {
     }
 
     private func buckets() throws(QueryError) -> [Document] {
-        var places = Array(entries.indices)
-        try places.meteredSort { left, right in
-            let order = Value.compare(entries[left].value, entries[right].value)
-            return order != 0 ? order < 0 : left < right
+        try entries.meteredSort { left, right in
+            let order = Value.compare(left.key, right.key)
+            return order != 0 ? order < 0 : left.number < right.number
         }
-        entries = places.map { entries[$0] }
         let size = max(1, Int((Double(entries.count) / Double(specification.buckets)).rounded()))
         var documents: [Document] = []
         var start = 0
@@ -90,7 +90,7 @@ final class BucketAutoRunner: BlockingRunner {
                 (upper, end) = boundary(granularity, from: end)
                 lower = former ?? rounded(entries[start].value, granularity.roundedDown)
             } else {
-                while end < entries.count, entries[end].value == entries[end - 1].value { end += 1 }
+                while end < entries.count, entries[end].key == entries[end - 1].key { end += 1 }
                 lower = entries[start].value
                 upper = end < entries.count ? entries[end].value : entries[end - 1].value
             }
@@ -126,7 +126,10 @@ final class BucketAutoRunner: BlockingRunner {
             try specification.makeAccumulator(group: nil)
         }
         try WorkMeter.count(range.count * 4)
-        for index in range {
+        // Accumulators take the documents in the order in which they came.
+        var places = Array(range)
+        try places.meteredSort { entries[$0].number < entries[$1].number }
+        for index in places {
             try WorkMeter.pass(8 * accumulators.count)
             var held = 0
             for (accumulator, specification) in zip(accumulators, specification.accumulators) {

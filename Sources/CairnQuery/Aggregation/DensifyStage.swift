@@ -36,6 +36,7 @@ final class DensifyRunner: BlockingRunner {
     }
 
     private let specification: DensifySpecification
+    private let collation: Collation?
     private let bytesMax: Int
     private let share: MemoryShare
     private var entries: [Entry] = []
@@ -53,7 +54,7 @@ final class DensifyRunner: BlockingRunner {
 
     init(_ specification: DensifySpecification, _ upstream: StageRunner, _ context: QueryContext) {
         self.specification = specification
-        bytesMax = context.memoryBytesMax
+        (bytesMax, collation) = (context.memoryBytesMax, context.collation)
         share = MemoryShare(context.memory)
         super.init(upstream)
     }
@@ -104,7 +105,7 @@ final class DensifyRunner: BlockingRunner {
         var partition: [Value] = []
         for path in specification.partitionBy {
             let value = try path.value(in: document) ?? .null
-            partition.append(value.isNullish ? .null : value)
+            partition.append(value.isNullish ? .null : try value.meteredKey(under: collation))
         }
         let value = try specification.field.value(in: document) ?? .null
         if !value.isNullish {

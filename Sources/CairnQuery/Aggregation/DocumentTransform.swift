@@ -89,10 +89,6 @@ enum DocumentTransform: Sendable {
         guard case .document(let document) = value else {
             throw QueryError(ErrorCode(40272), "\(name) specification stage must be an object, got \(value.type.alias)")
         }
-        guard !document.isEmpty else {
-            throw QueryError(
-                ErrorCode(40177), "Invalid \(name) :: caused by :: specification must have at least one field")
-        }
         var tree = ProjectionTree(keepsOthers: true)
         try addFields(document, prefix: "", to: &tree, depth: 0, scope: &scope)
         return tree

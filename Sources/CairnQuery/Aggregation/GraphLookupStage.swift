@@ -39,7 +39,7 @@ final class GraphLookupRunner: StageRunner {
     private var size = GraphLookupRunner.batchMax
     private var isUpstreamDone = false
 
-    private var found = FoundDocuments()
+    private var found: FoundDocuments
     private let share: MemoryShare
     private var sweep: Sweep?
     private var request: ForeignRequest?
@@ -57,6 +57,7 @@ final class GraphLookupRunner: StageRunner {
         self.specification = specification
         self.upstream = upstream
         self.context = context
+        found = FoundDocuments(context.collation)
         share = MemoryShare(context.memory)
     }
 
@@ -119,7 +120,7 @@ final class GraphLookupRunner: StageRunner {
             current = sweep
         } else {
             // Everything kept is a cache between two sweeps.
-            if found.byteCount > context.memoryBytesMax / 2 { found = FoundDocuments() }
+            if found.byteCount > context.memoryBytesMax / 2 { found = FoundDocuments(context.collation) }
             let width = min(size, batch.count - position)
             var seen: Set<Value> = []
             var frontier: [Value] = []
@@ -169,7 +170,7 @@ final class GraphLookupRunner: StageRunner {
                             ErrorCode(40099),
                             "$graphLookup reached maximum memory consumption of \(context.memoryBytesMax) bytes")
                     }
-                    found = FoundDocuments()
+                    found = FoundDocuments(context.collation)
                     return .finished
                 }
             }
@@ -197,7 +198,7 @@ final class GraphLookupRunner: StageRunner {
         guard request == nil, sweep == nil else { return }
         // It can be asked for again.
         prepared = 0
-        found = FoundDocuments()
+        found = FoundDocuments(context.collation)
         share.letGo()
     }
 
@@ -242,16 +243,22 @@ private struct FoundDocuments {
     private(set) var outgoing: [[Value]] = []
     private(set) var byteCount = 0
     private var placeByID: [Value: Int] = [:]
+    /// By the values under the collation.
     private var placesByValue: [Value: [Int]] = [:]
+    private let collation: Collation?
 
-    func knows(_ value: Value) -> Bool { placesByValue[value] != nil }
+    init(_ collation: Collation?) { self.collation = collation }
 
-    func places(of value: Value) -> [Int] { placesByValue[value] ?? [] }
+    private func key(_ value: Value) -> Value { collation?.folded(value) ?? value }
+
+    func knows(_ value: Value) -> Bool { placesByValue[key(value)] != nil }
+
+    func places(of value: Value) -> [Int] { placesByValue[key(value)] ?? [] }
 
     /// Takes in the answer to a question about `values`.
     mutating func add(_ answer: [Document], for values: [Value], _ specification: GraphLookupSpecification) {
-        let wanted = Set(values)
-        for value in values {
+        let wanted = Set(values.map(key))
+        for value in wanted {
             placesByValue[value] = []
             byteCount += MemorySize.of(value) + 64
         }
@@ -268,7 +275,8 @@ private struct FoundDocuments {
                 byteCount += document.byteCount + 192 + outgoing[place].reduce(0) { $0 + MemorySize.of($1) }
             }
             // A field that is missing is not null here.
-            for value in Set(specification.connectTo.allValues(in: document)) where wanted.contains(value) {
+            for value in Set(specification.connectTo.allValues(in: document, withArrays: true).map(key))
+            where wanted.contains(value) {
                 placesByValue[value]?.append(place)
                 byteCount += 8
             }

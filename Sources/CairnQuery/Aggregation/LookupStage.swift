@@ -432,12 +432,18 @@ final class LookupRunner: StageRunner {
         to document: Document, over matches: [Document], _ matchKey: [Value]
     ) throws(QueryError) -> Matches {
         let values = try variableValues(for: document)
-        let key = values.map(\.value) + matchKey
+        // By their bytes: 1 and 1.0 are equal, and do not give the same answer.
+        let key = [Value.binary(Binary(BSONArray(values.map(\.value)).document.bytes))] + matchKey
         if let answer = answers[key] { return .found(answer) }
         if executor == nil {
             var inner = context
             inner.bindLocally(values)
-            let pipeline = try Pipeline(parsing: specification.correlated, context: inner)
+            var stages = specification.correlated
+            // The documents of `$documents` are the foreign side, so the equality comes behind it.
+            if let fields = specification.fields, stages.first?.first?.name == "$documents" {
+                stages.insert(contentsOf: ForeignEquality.pipeline(fields.foreign.string, in: matchKey), at: 1)
+            }
+            let pipeline = try Pipeline(parsing: stages, context: inner)
             let executor = pipeline.makeExecutor()
             executor.feed(matches)
             executor.finishInput()
@@ -591,11 +597,12 @@ final class LookupRunner: StageRunner {
     private static func foreignValues(_ path: FieldPath, in document: Document) -> Set<Value> {
         var values: Set<Value> = []
         var isMissing = true
-        func collect(_ value: Value, _ index: Int) {
+        func collect(_ value: Value, _ index: Int, isByPosition: Bool = false) {
             if index == path.components.count {
                 isMissing = false
                 values.insert(normalized(value))
-                if case .array(let array) = value { for element in array { values.insert(normalized(element)) } }
+                guard !isByPosition, case .array(let array) = value else { return }
+                for element in array { values.insert(normalized(element)) }
                 return
             }
             switch value {
@@ -608,7 +615,7 @@ final class LookupRunner: StageRunner {
             case .array(let array):
                 for element in array { if case .document = element { collect(element, index) } }
                 if let position = path.components[index].index, let element = array[position] {
-                    collect(element, index + 1)
+                    collect(element, index + 1, isByPosition: true)
                 }
             default: values.insert(.null)
             }

@@ -39,41 +39,18 @@ public enum PipelineReport: Sendable, Hashable {
 
 extension StageParser {
     func collectionStatistics(_ value: Value) throws(QueryError) -> PipelineReport {
-        guard case .document(let document) = value else {
-            throw QueryError(
-                ErrorCode(5_447_000), "$collStats must take a nested object but found: $collStats: \(brief: value)")
+        let document = try [
+            DeclaredField("storageStats", .record([DeclaredField("scale", .count(1 ... .max))])),
+            DeclaredField("latencyStats", .record([DeclaredField("histograms", .bool)])),
+            DeclaredField("count", .record([])), DeclaredField("queryExecStats", .record([])),
+        ].read(value, as: "$collStats", notObject: ErrorCode(5_447_000))
+        guard !document.contains("queryExecStats") else {
+            throw QueryError(.notImplemented, "'queryExecStats' of $collStats is not supported")
         }
-        var scale: Int64?
-        var latency: PipelineReport.Latency?
-        for element in document {
-            let name = element.name.string
-            switch name {
-            case "storageStats", "count", "latencyStats":
-                guard case .document(let options) = element.value else {
-                    throw QueryError(
-                        .typeMismatch,
-                        "BSON field '$collStats.\(name)' is the wrong type '\(element.value.type.alias)', expected type 'object'"
-                    )
-                }
-                let known = ["storageStats": "scale", "latencyStats": "histograms"][name]
-                if name == "latencyStats" { latency = options["histograms"]?.isTruthy == true ? .histograms : .totals }
-                for option in options where option.name.string != known {
-                    throw QueryError(
-                        .unknownField, "BSON field '$collStats.\(name).\(option.name)' is an unknown field.")
-                }
-                if name == "storageStats" {
-                    scale = options["scale"].map { $0.int64Exactly ?? 0 } ?? 1
-                    guard let scale, scale >= 1 else {
-                        throw QueryError(
-                            .badValue, "BSON field '$collStats.storageStats.scale' value must be >= 1")
-                    }
-                }
-            case "queryExecStats":
-                throw QueryError(.notImplemented, "'\(name)' of $collStats is not supported")
-            default: throw QueryError(.unknownField, "BSON field '$collStats.\(name)' is an unknown field.")
-            }
-        }
-        return .collectionStatistics(storageScale: scale, count: document.contains("count"), latency: latency)
+        return .collectionStatistics(
+            storageScale: document["storageStats"]?.asDocument.map { $0["scale"]?.nearestCount ?? 1 },
+            count: document.contains("count"),
+            latency: document["latencyStats"]?.asDocument.map { $0["histograms"] == true ? .histograms : .totals })
     }
 
     func indexStatistics(_ value: Value) throws(QueryError) -> PipelineReport {
@@ -84,53 +61,27 @@ extension StageParser {
     }
 
     func planCacheStatistics(_ value: Value) throws(QueryError) -> PipelineReport {
-        guard case .document(let document) = value, document.isEmpty else {
-            throw QueryError(.failedToParse, "$planCacheStats value must be an empty object. Found: \(brief: value)")
-        }
+        // The leaders answer, on whichever hosts they are.
+        _ = try [DeclaredField("allHosts", .bool)].read(value, as: "$planCacheStats", notObject: .failedToParse)
         return .planCacheStatistics
     }
 
     func currentOperations(_ value: Value) throws(QueryError) -> PipelineReport {
-        guard case .document(let options) = value else {
-            throw QueryError(
-                .failedToParse, "$currentOp options must be specified in an object, but found: \(value.type.alias)")
-        }
-        let known: Set<String> = [
+        let names = [
             "allUsers", "idleConnections", "idleCursors", "idleSessions", "localOps", "truncateOps", "targetAllNodes",
         ]
-        for option in options {
-            guard known.contains(option.name.string) else {
-                throw QueryError(.failedToParse, "Unrecognized option '\(option.name)' in $currentOp stage.")
-            }
-            guard option.value.asBool != nil else {
-                throw QueryError(
-                    .failedToParse,
-                    "The '\(option.name)' parameter of the $currentOp stage must be a boolean value, but found: \(option.type.alias)"
-                )
-            }
-        }
+        let options = try names.map { DeclaredField($0, .bool) }.read(value, as: "$currentOp")
         return .currentOperations(
             idleConnections: options["idleConnections"]?.asBool ?? false,
             idleCursors: options["idleCursors"]?.asBool ?? false, ofAllUsers: options["allUsers"]?.asBool ?? false)
     }
 
     func sessions(_ value: Value, _ name: String) throws(QueryError) -> PipelineReport {
-        guard case .document(let options) = value else {
-            throw QueryError(
-                .typeMismatch, "\(name) options must be specified in an object, but found: \(value.type.alias)")
-        }
-        for option in options {
-            switch option.name {
-            case "allUsers":
-                guard option.value.asBool != nil else {
-                    throw QueryError(
-                        .typeMismatch,
-                        "BSON field '\(name).allUsers' is the wrong type '\(option.type.alias)', expected type 'bool'")
-                }
-            case "users":
-                throw QueryError(.notImplemented, "'users' of \(name) is not supported: use allUsers and $match")
-            case let option: throw QueryError(.unknownField, "BSON field '\(name).\(option)' is an unknown field.")
-            }
+        let user = ["user", "db"].map { DeclaredField($0, .string, isRequired: true) }
+        let options = try [DeclaredField("allUsers", .bool), DeclaredField("users", .list(.record(user)))]
+            .read(value, as: name)
+        guard options["users"] ?? [] == [] else {
+            throw QueryError(.notImplemented, "'users' of \(name) is not supported: use allUsers and $match")
         }
         return .sessions(isLocal: name == "$listLocalSessions", ofAllUsers: options["allUsers"]?.asBool ?? false)
     }

@@ -3,41 +3,23 @@ import CairnBSON
 // `$densify` and `$fill`: documents and values where a sequence has gaps.
 extension StageParser {
     func densify(_ value: Value) throws(QueryError) -> DensifySpecification {
-        guard case .document(let document) = value else {
+        let rangeFields = [
+            DeclaredField("step", .number, isRequired: true), DeclaredField("bounds", isRequired: true),
+            DeclaredField("unit", .string),
+        ]
+        let document = try [
+            DeclaredField("field", .string, isRequired: true), DeclaredField("partitionByFields", .list(.string)),
+            DeclaredField("range", .object, isRequired: true),
+        ].read(value, as: "$densify", notObject: .failedToParse)
+        let range = try rangeFields.read(document["range"] ?? .null, as: "$densify.range")
+        let field = try ExpressionParser.fieldPath(document["field"]?.stringValue ?? "")
+        let partitionBy = try paths(document["partitionByFields"])
+        guard !partitionBy.contains(where: field.overlaps) else {
             throw QueryError(
-                .failedToParse, "The $densify stage specification must be an object, found \(value.type.alias)")
-        }
-        try check(document, "$densify", known: ["field", "partitionByFields", "range"], required: ["field", "range"])
-        guard let name = document["field"]?.asString?.string else {
-            throw wrongType("$densify.field", "string", document["field"])
-        }
-        let field = try ExpressionParser.fieldPath(name)
-        guard case .document(let range)? = document["range"] else {
-            throw wrongType("$densify.range", "object", document["range"])
-        }
-        try check(range, "$densify.range", known: ["step", "bounds", "unit"], required: ["step", "bounds"])
-        var partitionBy: [FieldPath] = []
-        if let fields = document["partitionByFields"] {
-            guard case .array(let array) = fields else {
-                throw wrongType("$densify.partitionByFields", "array", fields)
-            }
-            for element in array {
-                guard let name = element.asString?.string else {
-                    throw wrongType("$densify.partitionByFields", "string", element)
-                }
-                let path = try ExpressionParser.fieldPath(name)
-                guard !path.overlaps(field) else {
-                    throw QueryError(
-                        ErrorCode(8_993_000),
-                        "BSON field '$densify.partitionByFields' contains the field that is densified")
-                }
-                partitionBy.append(path)
-            }
+                ErrorCode(8_993_000), "BSON field '$densify.partitionByFields' contains the field that is densified")
         }
         let unit = try range["unit"].map { (value) throws(QueryError) in try DateUnit(value, "$densify") }
-        guard let step = range["step"], step.isNumber else {
-            throw wrongType("$densify.range.step", "number", range["step"])
-        }
+        let step = range["step"] ?? 0
         guard Value.compare(step, 0) > 0 else {
             throw QueryError(
                 ErrorCode(5_733_401),
@@ -97,15 +79,11 @@ extension StageParser {
     /// `$fill` is `$setWindowFields` for the fields that are filled from their neighbours, and `$addFields` for those that
     /// get a value.
     func fill(_ value: Value) throws(QueryError) -> [Pipeline.Step] {
-        guard case .document(let document) = value else {
-            throw QueryError(
-                .failedToParse, "the $fill stage specification must be an object, found \(value.type.alias)")
-        }
-        try check(
-            document, "$fill", known: ["partitionBy", "partitionByFields", "sortBy", "output"], required: ["output"])
-        guard case .document(let output)? = document["output"] else {
-            throw wrongType("$fill.output", "object", document["output"])
-        }
+        let document = try [
+            DeclaredField("partitionBy"), DeclaredField("partitionByFields", .list(.string)),
+            DeclaredField("sortBy", .object), DeclaredField("output", .object, isRequired: true),
+        ].read(value, as: "$fill", notObject: .failedToParse)
+        let output = document["output"]?.asDocument ?? Document()
         guard !output.isEmpty else {
             throw QueryError(ErrorCode(6_050_203), "'output' of $fill must have at least one field")
         }
@@ -156,34 +134,15 @@ extension StageParser {
             throw QueryError(
                 ErrorCode(6_050_204), "Maximum one of 'partitionBy' and 'partitionByFields can be specified in '$fill'")
         }
-        guard case .array(let array) = fields else { throw wrongType("$fill.partitionByFields", "array", fields) }
-        var parts: [Value] = []
-        for element in array {
-            guard let name = element.asString?.string else {
-                throw wrongType("$fill.partitionByFields", "string", element)
-            }
-            _ = try ExpressionParser.fieldPath(name)
-            parts.append(.text("$" + name))
-        }
-        if parts.isEmpty { return nil }
-        // In a document, since an array cannot be what partitions.
-        return .document(Document(parts.enumerated().map { ("\($0.offset)", ["$ifNull": [$0.element, nil]]) }))
+        // In a document, since an array cannot be what partitions. So a missing field is not null.
+        let parts = try paths(fields).enumerated().map { ("\($0.offset)", Value.text("$" + $0.element.string)) }
+        guard !parts.isEmpty else { return nil }
+        return .document(Document(parts))
     }
 
-    private func check(
-        _ document: Document, _ name: String, known: [String], required: [String]
-    ) throws(QueryError) {
-        for element in document where !known.contains(element.name.string) {
-            throw QueryError(.unknownField, "BSON field '\(name).\(element.name)' is an unknown field.")
+    private func paths(_ names: Value?) throws(QueryError) -> [FieldPath] {
+        try (names?.asArray ?? []).map { (name) throws(QueryError) in
+            try ExpressionParser.fieldPath(name.stringValue ?? "")
         }
-        for field in required where !document.contains(field) {
-            throw QueryError(.missingRequiredField, "BSON field '\(name).\(field)' is missing but a required field")
-        }
-    }
-
-    private func wrongType(_ field: String, _ expected: String, _ value: Value?) -> QueryError {
-        QueryError(
-            .typeMismatch,
-            "BSON field '\(field)' is the wrong type '\(value?.type.alias ?? "missing")', expected type '\(expected)'")
     }
 }

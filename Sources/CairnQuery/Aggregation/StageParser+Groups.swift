@@ -9,6 +9,14 @@ extension StageParser {
         guard var id = document["_id"] else {
             throw QueryError(ErrorCode(15955), "a group specification must include an _id")
         }
+        guard document.count(where: { $0.name == "_id" }) == 1 else {
+            throw QueryError(ErrorCode(15948), "a group's _id may only be specified once")
+        }
+        for field in id.asDocument ?? Document()
+        where field.name.utf8.first != UInt8(ascii: "$") && (field.type.isNumber || field.type == .bool) {
+            throw QueryError(
+                ErrorCode(17390), "$group does not support inclusion-style expressions: write \"$\(field.name)\"")
+        }
         // One value that is missing is null, under a name as without. Of several, a missing one is left out.
         if let only = id.asDocument?.first, id.asDocument?.count == 1, only.name.utf8.first != UInt8(ascii: "$") {
             id = .document(Document().appending(only.name.string, ["$ifNull": [only.value, .null]]))
@@ -26,8 +34,8 @@ extension StageParser {
 
     private func outputs(_ value: Value?) throws(QueryError) -> [AccumulatorSpecification] {
         var scope = VariableScope(context)
-        guard case .document(let document) = value ?? ["count": ["$sum": 1]] else {
-            throw QueryError(ErrorCode(40196), "The 'output' field must be an object")
+        guard case .document(let document) = value.flatMap({ $0 == [:] ? .none : $0 }) ?? ["count": ["$sum": 1]] else {
+            throw QueryError(ErrorCode(40244), "The 'output' field must be an object")
         }
         var accumulators: [AccumulatorSpecification] = []
         for element in document {
@@ -41,7 +49,7 @@ extension StageParser {
         guard let name = value.asString?.string else {
             throw QueryError(ErrorCode(40156), "the count field must be a non-empty string")
         }
-        guard !name.isEmpty else { throw QueryError(ErrorCode(40156), "the count field must be a non-empty string") }
+        guard !name.isEmpty else { throw QueryError(ErrorCode(40157), "the count field must be a non-empty string") }
         guard !name.hasPrefix("$") else {
             throw QueryError(ErrorCode(40158), "the count field cannot be a $-prefixed path")
         }
@@ -80,8 +88,13 @@ extension StageParser {
     func bucket(_ value: Value) throws(QueryError) -> [Pipeline.Step] {
         let document = try object(
             value, "$bucket", 40201, unknown: 40197, ["groupBy", "boundaries", "default", "output"])
-        guard let groupBy = document["groupBy"], case .array(let array)? = document["boundaries"] else {
+        guard let groupBy = document["groupBy"], let given = document["boundaries"] else {
             throw QueryError(ErrorCode(40198), "$bucket requires 'groupBy' and 'boundaries' to be specified.")
+        }
+        try requireExpression(groupBy, "The $bucket 'groupBy' field", 40202)
+        guard case .array(let array) = given else {
+            throw QueryError(
+                ErrorCode(40200), "The $bucket 'boundaries' field must be an array, not \(given.type.alias)")
         }
         let boundaries = try array.map { (value) throws(QueryError) in
             try constant(value, ErrorCode(40191), "The $bucket 'boundaries' field must be an array of constant values")
@@ -98,7 +111,7 @@ extension StageParser {
                     "All values in the the 'boundaries' option to $bucket must have the same type. Found conflicting types \(lower.type.alias) and \(upper.type.alias)."
                 )
             }
-            guard Value.compare(lower, upper) < 0 else {
+            guard Value.compare(lower, upper, under: context.collation) < 0 else {
                 throw QueryError(
                     ErrorCode(40194),
                     "The 'boundaries' option to $bucket must be sorted, but elements are not in ascending order "
@@ -119,7 +132,8 @@ extension StageParser {
         if let given = document["default"] {
             let other = try constant(given, ErrorCode(40195), "The $bucket 'default' field must be a constant")
             let isOutside =
-                Value.compare(other, boundaries[0]) < 0 || Value.compare(other, boundaries[boundaries.count - 1]) >= 0
+                Value.compare(other, boundaries[0], under: context.collation) < 0
+                || Value.compare(other, boundaries[boundaries.count - 1], under: context.collation) >= 0
             guard isOutside else {
                 throw QueryError(
                     ErrorCode(40199),
@@ -136,6 +150,11 @@ extension StageParser {
         default: throw QueryError(ErrorCode(40196), "The $bucket 'output' field must be an object")
         }
         return try steps([["$group": .document(group.finish())], ["$sort": ["_id": 1]]])
+    }
+
+    private func requireExpression(_ value: Value, _ what: String, _ code: Int32) throws(QueryError) {
+        guard (value.asString ?? value.asDocument?.first?.name)?.utf8.first != UInt8(ascii: "$") else { return }
+        throw QueryError(ErrorCode(code), "\(what) must be a $-prefixed path or an expression, not \(brief: value)")
     }
 
     /// The value of an expression that depends on no document.
@@ -162,12 +181,10 @@ extension StageParser {
         guard let groupBy = document["groupBy"], let buckets = document["buckets"] else {
             throw QueryError(ErrorCode(40246), "$bucketAuto requires 'groupBy' and 'buckets' to be specified")
         }
-        guard let count = buckets.intExactly, count > 0, count <= Int(Int32.max) else {
-            throw QueryError(
-                ErrorCode(40243),
-                "The $bucketAuto 'buckets' field must be a positive 32-bit integer, found: \(brief: buckets)"
-            )
-        }
+        try requireExpression(groupBy, "The $bucketAuto 'groupBy' field", 40239)
+        let count = try ExpressionOperators.small(
+            buckets, "The $bucketAuto 'buckets' field", notNumber: 40241, tooLarge: 40242)
+        guard count > 0 else { throw QueryError(ErrorCode(40243), "The $bucketAuto 'buckets' field must be positive") }
         var scope = VariableScope(context)
         return BucketAutoSpecification(
             groupBy: try ExpressionProgram(parsing: groupBy, scope: &scope), buckets: count,

@@ -63,12 +63,15 @@ extension StageParser {
         var facets: [(name: BSONString, pipeline: Pipeline)] = []
         for element in document {
             _ = try ExpressionParser.fieldPath(element.name.string)
+            guard !element.name.utf8.contains(UInt8(ascii: ".")) else {
+                throw QueryError(ErrorCode(16412), "the name of a facet may not contain '.': \(element.name)")
+            }
             let stages = try pipeline(element.value, "$facet")
             for stage in stages {
                 let name = stage.first?.name.string ?? ""
                 let forbidden = [
                     "$facet", "$out", "$merge", "$geoNear", "$indexStats", "$collStats", "$documents", "$currentOp",
-                    "$listSessions", "$listLocalSessions",
+                    "$listSessions", "$listLocalSessions", "$planCacheStats",
                 ]
                 if forbidden.contains(name) {
                     throw QueryError(ErrorCode(40600), "\(name) is not allowed to be used within a $facet stage")

@@ -3,23 +3,14 @@ import CairnBSON
 // `$setWindowFields`.
 extension StageParser {
     func windowFields(_ value: Value) throws(QueryError) -> WindowFieldsSpecification {
-        guard case .document(let document) = value else {
-            throw QueryError(
-                .failedToParse,
-                "the $setWindowFields stage specification must be an object, found \(value.type.alias)")
-        }
-        for element in document where !["partitionBy", "sortBy", "output"].contains(element.name.string) {
-            throw QueryError(.unknownField, "BSON field '$setWindowFields.\(element.name)' is an unknown field.")
-        }
-        guard let outputs = document["output"] else {
-            throw QueryError(
-                .missingRequiredField, "BSON field '$setWindowFields.output' is missing but a required field")
-        }
-        guard case .document(let outputs) = outputs else { throw wrongType("output", outputs) }
+        let document = try [
+            DeclaredField("partitionBy"), DeclaredField("sortBy", .object),
+            DeclaredField("output", .object, isRequired: true),
+        ].read(value, as: "$setWindowFields", notObject: .failedToParse)
+        let outputs = document["output"]?.asDocument ?? Document()
         var order: SortSpecification?
-        if let sortBy = document["sortBy"] {
-            guard case .document(let sortBy) = sortBy else { throw wrongType("sortBy", sortBy) }
-            let parsed = try SortSpecification(parsing: sortBy)
+        if let sortBy = document["sortBy"]?.asDocument {
+            let parsed = try SortSpecification(parsing: sortBy, collation: context.collation)
             guard parsed.natural == nil else {
                 throw QueryError(.badValue, "$natural is not allowed in the sortBy of $setWindowFields")
             }
@@ -41,12 +32,6 @@ extension StageParser {
             parsed.append(.init(path: path, function: try parser.parse(element.value)))
         }
         return WindowFieldsSpecification(partitionBy: partitionBy, order: order, outputs: parsed)
-    }
-
-    private func wrongType(_ field: String, _ value: Value) -> QueryError {
-        QueryError(
-            .typeMismatch,
-            "BSON field '$setWindowFields.\(field)' is the wrong type '\(value.type.alias)', expected type 'object'")
     }
 }
 
@@ -98,19 +83,12 @@ struct WindowFunctionParser {
             guard operand.asDocument?.isEmpty == true else {
                 throw QueryError(ErrorCode(5_371_603), "\(function) must be specified with '{}' as the value")
             }
-            if function == "$documentNumber" {
-                guard order != nil else {
-                    throw QueryError(
-                        ErrorCode(5_371_602), "\(function) must be specified with a top level sortBy expression")
-                }
-                return .documentNumber
-            }
             guard order?.parts.count == 1 else {
                 throw QueryError(
                     ErrorCode(5_371_602),
                     "\(function) must be specified with a top level sortBy expression with exactly one element")
             }
-            return function == "$rank" ? .rank : .denseRank
+            return function == "$rank" ? .rank : function == "$denseRank" ? .denseRank : .documentNumber
         case "$shift":
             try refuseWindow(window, function)
             return try shift(operand)
@@ -130,13 +108,9 @@ struct WindowFunctionParser {
             return .lastObserved(try ExpressionProgram(parsing: operand, scope: &scope))
         case "$derivative", "$integral": return try slope(function, operand, window)
         case "$covariancePop", "$covarianceSamp":
-            guard case .array(let array) = operand, array.count == 2, let x = array[0], let y = array[1] else {
-                throw QueryError(
-                    .failedToParse, "\(function) requires an array of two expressions, found \(brief: operand)")
-            }
             return .covariance(
-                isSample: function == "$covarianceSamp", try ExpressionProgram(parsing: x, scope: &scope),
-                try ExpressionProgram(parsing: y, scope: &scope), try bounds(window))
+                isSample: function == "$covarianceSamp", pair: try ExpressionProgram(parsing: operand, scope: &scope),
+                try bounds(window))
         default:
             guard Self.accumulators.contains(function) else {
                 throw QueryError(.failedToParse, "Unrecognized window function, \(function)")

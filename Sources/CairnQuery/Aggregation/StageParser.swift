@@ -101,7 +101,7 @@ struct StageParser {
                 throw QueryError(ErrorCode(28749), "$sample stage must specify a size")
             }
             guard size.isNumber else { throw QueryError(ErrorCode(28746), "size argument to $sample must be a number") }
-            guard let count = Predicate.truncatedInteger(size), count >= 0 else {
+            guard let count = size.nearestCount, count >= 0 else {
                 throw QueryError(ErrorCode(28747), "size argument to $sample must not be negative")
             }
             return [step(name, value, .sample(Int(count)))]

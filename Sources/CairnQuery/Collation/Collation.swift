@@ -17,38 +17,15 @@ public struct Collation: Hashable, Sendable {
     /// - Returns: nil for `{locale: "simple"}`, which compares bytes.
     /// - Throws: code 2 for values that no collation has, 14, 40414 or 40415 for what is none.
     public static func parse(_ document: Document) throws(QueryError) -> Collation? {
-        var options = Collator.Options(locale: "")
-        for element in document {
-            switch element.name {
-            case "version": continue
-            case "locale": options.locale = try text(element)
-            case "strength":
-                guard let number = element.value.intExactly, (1...5).contains(number) else {
-                    throw QueryError(
-                        .badValue,
-                        "Enumeration value '\(brief: element.value)' for field 'collation.strength' is not valid")
-                }
-                options.strength = number
-            case "caseLevel": options.caseLevel = try flag(element)
-            case "numericOrdering": options.numericOrdering = try flag(element)
-            case "backwards": options.backwards = try flag(element)
-            case "normalization": options.normalization = try flag(element)
-            case "caseFirst": options.caseFirst = try text(element, among: ["off", "upper", "lower"])
-            case "alternate": options.alternate = try text(element, among: ["non-ignorable", "shifted"])
-            case "maxVariable": options.maxVariable = try text(element, among: ["punct", "space"])
-            case let name: throw QueryError(ErrorCode(40415), "BSON field 'collation.\(name)' is an unknown field.")
-            }
-        }
-        guard document.contains("locale") else {
-            throw QueryError(ErrorCode(40414), "BSON field 'collation.locale' is missing but a required field")
-        }
-        if options.locale == "simple" {
-            guard document.allSatisfy({ $0.name == "locale" || $0.name == "version" }) else {
-                throw QueryError(
-                    .badValue, "If 'locale=simple' no other fields should be set in a collation: \(brief: document)")
-            }
-            return nil
-        }
+        let given = try fields.read(.document(document), as: "collation")
+        var options = Collator.Options(locale: given["locale"]?.stringValue ?? "")
+        if let strength = given["strength"]?.nearestCount { options.strength = Int(strength) }
+        if let flag = given["caseLevel"]?.asBool { options.caseLevel = flag }
+        if let flag = given["numericOrdering"]?.asBool { options.numericOrdering = flag }
+        if let word = given["maxVariable"]?.stringValue { options.maxVariable = word }
+        (options.backwards, options.normalization) = (given["backwards"]?.asBool, given["normalization"]?.asBool)
+        (options.caseFirst, options.alternate) = (given["caseFirst"]?.stringValue, given["alternate"]?.stringValue)
+        if options.locale == "simple" { return nil }
         guard let collator = Collator.shared(options) else {
             throw QueryError(.badValue, "Field 'locale' is invalid in: \(brief: document)")
         }
@@ -64,29 +41,13 @@ public struct Collation: Hashable, Sendable {
         return Collation(collator: collator)
     }
 
-    private static func flag(_ element: Document.Element) throws(QueryError) -> Bool {
-        guard case .bool(let flag) = element.value else {
-            throw QueryError(
-                .typeMismatch,
-                "BSON field 'collation.\(element.name)' is the wrong type '\(element.value.type.alias)', expected type 'bool'"
-            )
-        }
-        return flag
-    }
-
-    private static func text(_ element: Document.Element, among known: [String]? = nil) throws(QueryError) -> String {
-        guard let text = element.value.stringValue else {
-            throw QueryError(
-                .typeMismatch,
-                "BSON field 'collation.\(element.name)' is the wrong type '\(element.value.type.alias)', expected type "
-                    + "'string'")
-        }
-        guard known?.contains(text) ?? true else {
-            throw QueryError(
-                .badValue, "Enumeration value '\(text)' for field 'collation.\(element.name)' is not a valid value.")
-        }
-        return text
-    }
+    private static let fields =
+        [
+            DeclaredField("locale", .string, isRequired: true), DeclaredField("version", .string),
+            DeclaredField("strength", .count(1...5)), DeclaredField("caseFirst", .word(["off", "upper", "lower"])),
+            DeclaredField("alternate", .word(["non-ignorable", "shifted"])),
+            DeclaredField("maxVariable", .word(["punct", "space"])),
+        ] + ["caseLevel", "numericOrdering", "backwards", "normalization"].map { DeclaredField($0, .bool) }
 
     /// With every option, as `listIndexes` and `listCollections` show it.
     public var document: Document {

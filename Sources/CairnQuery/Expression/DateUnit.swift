@@ -4,17 +4,14 @@ import CairnBSON
 enum DateUnit: String, Sendable {
     case year, quarter, month, week, day, hour, minute, second, millisecond
 
-    /// - Throws: `notText` or `unknown`.
-    init(
-        _ value: Value, _ operation: String, notText: ErrorCode = ErrorCode(5_439_013),
-        unknown: ErrorCode = .failedToParse
-    ) throws(QueryError) {
+    init(_ value: Value, _ operation: String) throws(QueryError) {
         guard let text = value.asString?.string else {
-            throw QueryError(notText, "\(operation) requires 'unit' to be a string, but got \(value.type.alias)")
+            throw QueryError(
+                ErrorCode(5_439_013), "\(operation) requires 'unit' to be a string, but got \(value.type.alias)")
         }
         guard let unit = DateUnit(rawValue: text) else {
             throw QueryError(
-                unknown, "\(operation) parameter 'unit' value cannot be recognized as a time unit: \(text)")
+                .failedToParse, "\(operation) parameter 'unit' value cannot be recognized as a time unit: \(text)")
         }
         self = unit
     }

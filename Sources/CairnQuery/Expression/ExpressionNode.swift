@@ -163,9 +163,10 @@ indirect enum ExpressionNode: Sendable {
             else { return .null }
             var left = Int.max
             if let limit, let value = try limit.evaluate(&frame), !value.isNullish {
-                guard let count = value.intExactly, count > 0 else {
+                guard let count = value.int32Exactly, count > 0 else {
                     throw QueryError(
-                        ErrorCode(327392), "$filter: limit must be a positive integer, found \(brief: value)")
+                        ErrorCode(value.int32Exactly == nil ? 327_391 : 327_392),
+                        "$filter: limit must be a positive integer of 32 bits, found \(brief: value)")
                 }
                 left = count
             }

@@ -10,7 +10,7 @@ enum ExpressionOperators {
         for family in [
             arithmetic, comparison, logic, conditionals, variables, arrays, sets, strings, objects, types, dates,
             dateParts, dateArithmetic,
-            trigonometry, accumulating, refused,
+            functions, accumulating, refused,
         ] {
             for (name, parse) in family { table[name] = parse }
         }

@@ -47,6 +47,9 @@ struct ExpressionParser {
             guard !name.isEmpty else {
                 throw QueryError(ErrorCode(16872), "'$' by itself is not a valid FieldPath")
             }
+            guard scope.context.hasDocument || scope.current != nil else {
+                throw QueryError(ErrorCode(4_890_500), "the 'let' of a command has no document, so no field '\(name)'")
+            }
             let path = try Self.fieldPath(name)
             // A field is one of CURRENT, which a user may bind anew.
             return scope.current.map { .variable(slot: $0, path: path) } ?? .field(path)
@@ -73,6 +76,7 @@ struct ExpressionParser {
             if name == "SEARCH_META" || name == "JS_SCOPE" || name == "IS_MR" {
                 throw QueryError(ErrorCode(51144), "Builtin variable '$$\(name)' is not available")
             }
+            if name.first?.isUppercase != true { try VariableScope.checkUserName(name) }
             throw QueryError(ErrorCode(17276), "Use of undefined variable: \(name)")
         }
     }
@@ -115,6 +119,9 @@ struct ExpressionParser {
                 throw QueryError(
                     .dollarFieldPathComponent,
                     "FieldPath field names may not start with '$'. Consider using $getField or $setField.")
+            }
+            if name.isEmpty {
+                throw QueryError(.emptyFieldPathComponent, "FieldPath field names may not be empty strings.")
             }
             if name.utf8.contains(0x2E) {
                 throw QueryError(

@@ -1,7 +1,7 @@
 import CairnBSON
 import Foundation
 
-// Arithmetic and trigonometry. Integers that leave 64 bits become doubles, as in MongoDB; null and missing give null.
+// Arithmetic. Integers that leave 64 bits become doubles, as in MongoDB; null and missing give null.
 extension ExpressionOperators {
     static let arithmetic: [String: Parse] = [
         "$add": nary { (values) throws(QueryError) in try add(values) },
@@ -51,87 +51,18 @@ extension ExpressionOperators {
         "$trunc": nary(min: 1, max: 2) { (values) throws(QueryError) in
             try rounded(values[0], places: values.count > 1 ? values[1] : .int32(0), .towardZero, "$trunc")
         },
-        "$sqrt": unary { (value) throws(QueryError) in
-            guard let value = try number(value, "$sqrt") else { return .null }
-            let root = value.numericDouble ?? 0
-            guard !(root < 0) else {
-                throw QueryError(ErrorCode(28714), "$sqrt's argument must be greater than or equal to 0")
-            }
-            if case .decimal128(let number) = value { return .decimal128(number.squareRoot) }
-            return like(value, root.squareRoot())
-        },
-        "$exp": unary { (value) throws(QueryError) in
-            guard let value = try number(value, "$exp") else { return .null }
-            return like(value, exp(value.numericDouble ?? 0))
-        },
-        "$ln": unary { (value) throws(QueryError) in
-            guard let value = try number(value, "$ln") else { return .null }
-            let operand = value.numericDouble ?? 0
-            guard !(operand <= 0) else {
-                throw QueryError(ErrorCode(28766), "$ln's argument must be a positive number, but is \(value)")
-            }
-            return like(value, log(operand))
-        },
-        "$log10": unary { (value) throws(QueryError) in
-            guard let value = try number(value, "$log10") else { return .null }
-            let operand = value.numericDouble ?? 0
-            guard !(operand <= 0) else {
-                throw QueryError(ErrorCode(28761), "$log10's argument must be a positive number, but is \(value)")
-            }
-            return like(value, log10(operand))
-        },
-        "$log": binary { (left, right) throws(QueryError) in
-            guard let left, let right, !left.isNullish, !right.isNullish else { return .null }
-            guard left.isNumber else {
-                throw QueryError(ErrorCode(28756), "$log's argument must be numeric, not \(left.type.alias)")
-            }
-            guard right.isNumber else {
-                throw QueryError(ErrorCode(28757), "$log's base must be numeric, not \(right.type.alias)")
-            }
-            if left.numericDouble?.isNaN ?? false { return like(left, .nan, or: right) }
-            if right.numericDouble?.isNaN ?? false { return like(left, .nan, or: right) }
-            guard let operand = left.numericDouble, operand > 0 else {
-                throw QueryError(ErrorCode(28758), "$log's argument must be a positive number, but is \(left)")
-            }
-            guard let base = right.numericDouble, base > 0, base != 1 else {
-                throw QueryError(
-                    ErrorCode(28759), "$log's base must be a positive number not equal to 1, but is \(right)")
-            }
-            return like(left, log(operand) / log(base), or: right)
-        },
         "$pow": binary { (left, right) throws(QueryError) in try power(left, right) },
         "$bitAnd": bits(.int32(-1)) { $0 & $1 },
         "$bitOr": bits(.int32(0)) { $0 | $1 },
         "$bitXor": bits(.int32(0)) { $0 ^ $1 },
         "$bitNot": unary { (value) throws(QueryError) in
-            switch value {
-            case nil, .null?, .undefined?: return .null
+            switch try number(value, "$bitNot") {
+            case nil: return .null
             case .int32(let number)?: return .int32(~number)
             case .int64(let number)?: return .int64(~number)
             case .some(let value):
                 throw QueryError(.typeMismatch, "$bitNot only supports int and long, not: \(value.type.alias).")
             }
-        },
-    ]
-
-    static let trigonometry: [String: Parse] = [
-        "$sin": trigonometric("$sin", bounded: true) { sin($0) },
-        "$cos": trigonometric("$cos", bounded: true) { cos($0) },
-        "$tan": trigonometric("$tan", bounded: true) { tan($0) },
-        "$asin": trigonometric("$asin", in: -1...1) { asin($0) },
-        "$acos": trigonometric("$acos", in: -1...1) { acos($0) },
-        "$atan": trigonometric("$atan") { atan($0) },
-        "$sinh": trigonometric("$sinh") { sinh($0) },
-        "$cosh": trigonometric("$cosh") { cosh($0) },
-        "$tanh": trigonometric("$tanh") { tanh($0) },
-        "$asinh": trigonometric("$asinh") { asinh($0) },
-        "$acosh": trigonometric("$acosh", in: 1...Double.infinity) { acosh($0) },
-        "$atanh": trigonometric("$atanh", in: -1...1) { atanh($0) },
-        "$degreesToRadians": trigonometric("$degreesToRadians") { $0 * (Double.pi / 180) },
-        "$radiansToDegrees": trigonometric("$radiansToDegrees") { $0 * (180 / Double.pi) },
-        "$atan2": binary { (left, right) throws(QueryError) in
-            guard let (y, x) = try numbers(left, right, "$atan2") else { return .null }
-            return like(y, atan2(y.numericDouble ?? 0, x.numericDouble ?? 0), or: x)
         },
     ]
 
@@ -147,47 +78,54 @@ extension ExpressionOperators {
         return value
     }
 
-    private static func numbers(_ left: Value?, _ right: Value?, _ name: String) throws(QueryError) -> (Value, Value)? {
+    private static func numbers(
+        _ left: Value?, _ right: Value?, _ name: String, _ code: ErrorCode = .typeMismatch
+    ) throws(QueryError) -> (Value, Value)? {
         guard let left, let right, !left.isNullish, !right.isNullish else { return nil }
         guard left.isNumber, right.isNumber else {
             throw QueryError(
-                .typeMismatch, "\(name) only supports numeric types, not \(left.type.alias) and \(right.type.alias)")
+                code, "\(name) only supports numeric types, not \(left.type.alias) and \(right.type.alias)")
         }
         return (left, right)
     }
 
-    /// A result of floating-point mathematics in the type that its operands call for.
-    private static func like(_ value: Value, _ result: Double, or other: Value? = nil) -> Value {
-        if case .decimal128 = value { return .decimal128(Decimal128(result)) }
-        if case .decimal128? = other { return .decimal128(Decimal128(result)) }
-        return .double(result)
-    }
-
     static func add(_ values: [Value?]) throws(QueryError) -> Value? {
         var sum = Value.int32(0)
-        var isDate = false
+        var date: Int64?
         for value in values {
             guard let value, !value.isNullish else { return .null }
             switch value {
             case .date(let milliseconds):
-                guard !isDate else { throw QueryError(ErrorCode(16612), "only one date allowed in an $add expression") }
-                isDate = true
-                sum = Numbers.sumOrDouble(sum, .int64(milliseconds))
-            case .int32, .int64, .double, .decimal128: sum = Numbers.sumOrDouble(sum, value)
+                guard date == nil else {
+                    throw QueryError(ErrorCode(16612), "only one date allowed in an $add expression")
+                }
+                date = try moved(milliseconds, by: sum, "$add")
+            case .int32, .int64, .double, .decimal128:
+                if let start = date {
+                    date = try moved(start, by: value, "$add")
+                } else {
+                    sum = Numbers.sumOrDouble(sum, value)
+                }
             default:
                 throw QueryError(
                     .typeMismatch, "$add only supports numeric or date types, not \(value.type.alias)")
             }
         }
-        return isDate ? try date(sum, "$add") : sum
+        guard let date else { return sum }
+        return .date(milliseconds: date)
     }
 
-    private static func date(_ number: Value, _ name: String) throws(QueryError) -> Value {
-        if let exact = number.int64Exactly { return .date(milliseconds: exact) }
-        guard let double = number.numericDouble, let whole = Int64(exactly: double.rounded()) else {
-            throw QueryError(.overflow, "date overflow in \(name)")
-        }
-        return .date(milliseconds: whole)
+    /// The distance is rounded first: half of a double away from 0, and of a decimal to the even number.
+    private static func moved(_ date: Int64, by distance: Value, _ name: String) throws(QueryError) -> Int64 {
+        let whole: Int64? =
+            switch distance {
+            case .double(let number): Int64(exactly: number.rounded())
+            case .decimal128(let number): number.rounded().int64Exactly
+            default: distance.int64Exactly
+            }
+        let result = whole.map(name == "$add" ? date.addingReportingOverflow : date.subtractingReportingOverflow)
+        guard let result, !result.overflow else { throw QueryError(.overflow, "date overflow in \(name)") }
+        return result.partialValue
     }
 
     static func subtract(_ left: Value?, _ right: Value?) throws(QueryError) -> Value? {
@@ -198,7 +136,7 @@ extension ExpressionOperators {
             guard !overflow else { throw QueryError(.overflow, "date overflow in $subtract") }
             return .int64(difference)
         case (.date(let a), _) where right.isNumber:
-            return try date(Numbers.difference(.int64(a), right) ?? .double(.infinity), "$subtract")
+            return .date(milliseconds: try moved(a, by: right, "$subtract"))
         default: break
         }
         guard left.isNumber, right.isNumber else {
@@ -209,13 +147,13 @@ extension ExpressionOperators {
     }
 
     private static func modulo(_ left: Value?, _ right: Value?) throws(QueryError) -> Value? {
-        guard let (left, right) = try numbers(left, right, "$mod"), let a = Numbers.kind(left),
+        guard let (left, right) = try numbers(left, right, "$mod", ErrorCode(16611)), let a = Numbers.kind(left),
             let b = Numbers.kind(right)
         else { return .null }
         switch a.rawValue > b.rawValue ? a : b {
         case .decimal:
             guard let x = left.asDecimal128, let y = right.asDecimal128 else { return .null }
-            guard !y.isZero else { throw QueryError(ErrorCode(16610), "can't $mod by zero") }
+            guard !y.isZero else { throw QueryError(ErrorCode(5_733_415), "can't $mod by zero") }
             // Up to hundreds of long divisions.
             try WorkMeter.pass(32)
             return .decimal128(x.remainder(dividingBy: y))
@@ -245,7 +183,8 @@ extension ExpressionOperators {
         _ value: Value?, places: Value?, _ rule: FloatingPointRoundingRule, _ name: String
     ) throws(QueryError) -> Value? {
         guard let value = try number(value, name, ErrorCode(51081)), let places, !places.isNullish else { return .null }
-        guard let digits = places.int64Exactly else {
+        _ = try Numbers.coerced(places)
+        guard let digits = places.int32Exactly else {
             throw QueryError(ErrorCode(51082), "precision argument to  \(name) must be a integral value")
         }
         guard digits >= -20, digits <= 100 else {
@@ -253,13 +192,16 @@ extension ExpressionOperators {
                 ErrorCode(51083), "cannot apply \(name) with precision value \(places) value must be in [-20, 100]")
         }
         switch value {
-        case .decimal128(let number): return .decimal128(number.rounded(rule, places: Int(digits)))
+        case .decimal128(let number): return .decimal128(number.rounded(rule, places: digits))
         case .double(let number):
-            return .double(digits == 0 ? number.rounded(rule) : Decimal128.rounded(number, rule, places: Int(digits)))
+            // By its exact value: 1.005 is a little less than it reads as, and becomes 1.0 with two places.
+            return .double(
+                digits == 0
+                    ? number.rounded(rule) : Decimal128(allDigitsOf: number).rounded(rule, places: digits).doubleValue)
         default:
             guard digits < 0 else { return value }
             let whole = Numbers.integer(value)
-            guard let result = Decimal128(whole).rounded(rule, places: Int(digits)).int64Exactly else {
+            guard let result = Decimal128(whole).rounded(rule, places: digits).int64Exactly else {
                 throw QueryError(
                     ErrorCode(51080),
                     "invalid conversion from Decimal128 result in \(name) resulting from arguments: [\(value), \(places)]"
@@ -277,19 +219,14 @@ extension ExpressionOperators {
         guard right.isNumber else {
             throw QueryError(ErrorCode(28763), "$pow's exponent must be numeric, not \(right.type.alias)")
         }
-        if case .decimal128(let base) = left, let exponent = right.intExactly, let power = base.power(exponent) {
-            return .decimal128(power)
-        }
-        let base = left.numericDouble ?? 0
-        let exponent = right.numericDouble ?? 0
-        if base == 0 && exponent < 0 {
+        if left == 0, !Numbers.isNaN(right), Value.compare(right, 0) < 0 {
             throw QueryError(ErrorCode(28764), "$pow cannot take a base of 0 and a negative exponent")
         }
-        switch (left, right) {
-        case (.decimal128, _), (_, .decimal128): return .decimal128(Decimal128(pow(base, exponent)))
-        case (.double, _), (_, .double): return .double(pow(base, exponent))
-        default: break
+        guard [left, right].allSatisfy({ $0.type == .int32 || $0.type == .int64 }) else {
+            try WorkMeter.pass(decimalFunctionSteps(left, right))
+            return Numbers.real(left, right, pow) { $0.power($1) }
         }
+        let (base, exponent) = (left.numericDouble ?? 0, right.numericDouble ?? 0)
         let wantsLong = left.type == .int64 || right.type == .int64
         var factor = Numbers.integer(left)
         var remaining = Numbers.integer(right)
@@ -335,23 +272,4 @@ extension ExpressionOperators {
         }
     }
 
-    private static func trigonometric(
-        _ name: String, bounded: Bool = false, in range: ClosedRange<Double>? = nil,
-        _ function: @escaping @Sendable (Double) -> Double
-    ) -> Parse {
-        unary { (value) throws(QueryError) in
-            guard let value = try number(value, name) else { return .null }
-            let operand = value.numericDouble ?? 0
-            if operand.isNaN { return value }
-            if bounded && operand.isInfinite {
-                throw QueryError(ErrorCode(50989), "cannot apply \(name) to \(value), value must be in (-inf,inf)")
-            }
-            if let range, !range.contains(operand) {
-                throw QueryError(
-                    ErrorCode(50989),
-                    "cannot apply \(name) to \(value), value must be in [\(range.lowerBound),\(range.upperBound)]")
-            }
-            return like(value, function(operand))
-        }
-    }
 }

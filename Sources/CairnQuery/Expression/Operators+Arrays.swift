@@ -20,11 +20,7 @@ extension ExpressionOperators {
                 throw QueryError(
                     ErrorCode(28689), "$arrayElemAt's first argument must be an array, but is \(left.type.alias)")
             }
-            guard let index = right.intExactly else {
-                throw QueryError(
-                    ErrorCode(28691),
-                    "$arrayElemAt's second argument must be representable as a 32-bit integer: \(right)")
-            }
+            let index = try small(right, "The second argument to $arrayElemAt", notNumber: 28690, tooLarge: 28691)
             return array[index < 0 ? array.count + index : index]
         },
         "$first": unary { (value) throws(QueryError) in try end(value, "$first") { $0[0] } },
@@ -188,7 +184,7 @@ extension ExpressionOperators {
                 throw QueryError(ErrorCode(34463), "useLongestLength must be a bool")
             }
             var count = nodes.count
-            if let given = fields["defaults"] {
+            if let given = fields["defaults"], given != [] {
                 guard case .array(let defaults) = given else {
                     throw QueryError(ErrorCode(34462), "defaults must be an array of expressions")
                 }
@@ -211,9 +207,9 @@ extension ExpressionOperators {
     static let sets: [String: Parse] = [
         "$setEquals": collated { collation in
             nary(min: 2) { (values) throws(QueryError) in
-                let first = try ValueSet(of: array(values[0] ?? .null, "$setEquals"), collation)
+                let first = try ValueSet(of: array(values[0], "$setEquals", 17044), collation)
                 for value in values.dropFirst() {
-                    let other = try ValueSet(of: array(value ?? .null, "$setEquals"), collation)
+                    let other = try ValueSet(of: array(value, "$setEquals", 17044), collation)
                     guard other.count == first.count, try other.isSubset(of: first) else { return false }
                 }
                 return true
@@ -221,8 +217,8 @@ extension ExpressionOperators {
         },
         "$setIsSubset": collated { collation in
             binary { (left, right) throws(QueryError) in
-                let part = try ValueSet(of: array(left ?? .null, "$setIsSubset"), collation)
-                return .bool(try part.isSubset(of: ValueSet(of: array(right ?? .null, "$setIsSubset"), collation)))
+                let part = try ValueSet(of: array(left, "$setIsSubset", 17046), collation)
+                return .bool(try part.isSubset(of: ValueSet(of: array(right, "$setIsSubset", 17042), collation)))
             }
         },
         "$setUnion": collated { collation in
@@ -231,7 +227,7 @@ extension ExpressionOperators {
                 var result: [Value] = []
                 for value in values {
                     guard let value, !value.isNullish else { return .null }
-                    try seen.insert(array(value, "$setUnion"), appendingNewTo: &result)
+                    try seen.insert(array(value, "$setUnion", 17043), appendingNewTo: &result)
                 }
                 return try seen.array(of: sorted(result, collation))
             }
@@ -243,9 +239,9 @@ extension ExpressionOperators {
                 for (index, value) in values.enumerated() {
                     guard let value, !value.isNullish else { return .null }
                     if index == 0 {
-                        try seen.insert(array(value, "$setIntersection"), appendingNewTo: &common)
+                        try seen.insert(array(value, "$setIntersection", 17047), appendingNewTo: &common)
                     } else {
-                        let other = try ValueSet(of: array(value, "$setIntersection"), collation)
+                        let other = try ValueSet(of: array(value, "$setIntersection", 17047), collation)
                         common = try other.members(among: common)
                     }
                 }
@@ -255,17 +251,18 @@ extension ExpressionOperators {
         "$setDifference": collated { collation in
             binary { (left, right) throws(QueryError) in
                 guard let left, let right, !left.isNullish, !right.isNullish else { return .null }
-                var seen = try ValueSet(of: array(right, "$setDifference"), collation)
+                let whole = try array(left, "$setDifference", 17048)
+                var seen = try ValueSet(of: array(right, "$setDifference", 17049), collation)
                 var result: [Value] = []
-                try seen.insert(array(left, "$setDifference"), appendingNewTo: &result)
+                try seen.insert(whole, appendingNewTo: &result)
                 return try seen.array(of: result)
             }
         },
         "$anyElementTrue": unary { (value) throws(QueryError) in
-            .bool(try array(value ?? .null, "$anyElementTrue").contains(where: \.isTruthy))
+            .bool(try array(value, "$anyElementTrue", 17041).contains(where: \.isTruthy))
         },
         "$allElementsTrue": unary { (value) throws(QueryError) in
-            .bool(try array(value ?? .null, "$allElementsTrue").allSatisfy(\.isTruthy))
+            .bool(try array(value, "$allElementsTrue", 17040).allSatisfy(\.isTruthy))
         },
     ]
 
@@ -294,7 +291,7 @@ extension ExpressionOperators {
 
     static func bound(_ values: [Value?], _ index: Int, _ name: String) throws(QueryError) -> Int? {
         guard index < values.count else { return nil }
-        guard let bound = values[index]?.intExactly else {
+        guard let bound = values[index]?.int32Exactly else {
             throw QueryError(
                 ErrorCode(40096), "\(name) requires an integral index, found: \(brief: values[index] ?? .null)")
         }
@@ -304,23 +301,23 @@ extension ExpressionOperators {
         return bound
     }
 
-    static func array(_ value: Value, _ name: String) throws(QueryError) -> BSONArray {
-        guard case .array(let array) = value else {
+    private static func array(_ value: Value?, _ name: String, _ code: Int32) throws(QueryError) -> BSONArray {
+        guard case .array(let array)? = value else {
             throw QueryError(
-                ErrorCode(17040), "All operands of \(name) must be arrays. One argument is of type: \(value.type.alias)"
+                ErrorCode(code), "All operands of \(name) must be arrays. One argument is of type: \(typeName(value))"
             )
         }
         return array
     }
 
     /// A number that 32 bits hold.
-    private static func small(
+    static func small(
         _ value: Value?, _ what: String, notNumber: Int32, tooLarge: Int32
     ) throws(QueryError) -> Int {
         guard let value, value.isNumber else {
             throw QueryError(ErrorCode(notNumber), "\(what) must be numeric, but is \(typeName(value))")
         }
-        guard let number = value.intExactly, Int32(exactly: number) != nil else {
+        guard let number = value.int32Exactly else {
             throw QueryError(ErrorCode(tooLarge), "\(what) can't be represented as a 32-bit integer: \(value)")
         }
         return number

@@ -122,7 +122,8 @@ extension ExpressionOperators {
         "$literal": { (_, value, _) throws(QueryError) in .constant(value) },
         "$const": { (_, value, _) throws(QueryError) in .constant(value) },
         "$let": { (parser, value, name) throws(QueryError) in
-            let fields = try parser.fields(value, name, ["vars", "in"])
+            let fields = try parser.fields(
+                value, name, ["vars", "in"], codes: ArgumentCodes(notObject: 16874, unknown: 16875))
             guard case .document(let bindings)? = fields["vars"] else {
                 throw QueryError(ErrorCode(16876), "Missing 'vars' parameter to $let")
             }
@@ -143,7 +144,8 @@ extension ExpressionOperators {
         },
         "$rand": { (parser, value, _) throws(QueryError) in
             guard value.asDocument?.isEmpty ?? value.asArray?.isEmpty ?? false else {
-                throw QueryError(ErrorCode(3_040_501), "$rand not allow arguments")
+                throw QueryError(
+                    ErrorCode(value.asDocument == nil && value.asArray == nil ? 10065 : 3_040_501), "$rand takes {}")
             }
             return parser.nextRandom()
         },

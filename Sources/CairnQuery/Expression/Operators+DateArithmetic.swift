@@ -51,7 +51,7 @@ extension ExpressionOperators {
 
     private static func unit(_ value: Value?, _ name: String) throws(QueryError) -> DateUnit? {
         guard let value, !value.isNullish else { return nil }
-        return try DateUnit(value, name, unknown: ErrorCode(5_439_014))
+        return try DateUnit(value, name)
     }
 
     /// 1 (Monday) to 7; Sunday when not given. Only weeks have one, so that it is not looked at for other units.
@@ -105,7 +105,7 @@ extension ExpressionOperators {
                             let zone = try zone(values[3], isGiven: hasZone)
                         else { return .null }
                         let date = try moment(start, ErrorCode(5_166_403))
-                        let unit = try DateUnit(unitName, name, notText: ErrorCode(5_166_404))
+                        let unit = try DateUnit(unitName, name)
                         guard let amount = amountValue.int64Exactly else {
                             throw QueryError(ErrorCode(5_166_405), "\(name) expects integer amount of time units")
                         }

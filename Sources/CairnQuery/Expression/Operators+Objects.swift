@@ -104,7 +104,8 @@ extension ExpressionOperators {
             var field = value
             var input: Value?
             if case .document(let document) = value, document.first?.name.utf8.first != 0x24 {
-                let fields = try parser.fields(value, name, ["field", "input"])
+                let fields = try parser.fields(
+                    value, name, ["field", "input"], codes: ArgumentCodes(unknown: 3_041_701))
                 guard let named = fields["field"] else {
                     throw QueryError(ErrorCode(3_041_702), "$getField requires 'field' to be specified")
                 }
@@ -137,16 +138,19 @@ extension ExpressionOperators {
     private static func setField(hasValue: Bool) -> Parse {
         { (parser, value, name) throws(QueryError) in
             let fields = try parser.fields(
-                value, name, hasValue ? ["field", "input", "value"] : ["field", "input"],
-                codes: ArgumentCodes(notObject: 4_161_100, unknown: 4_161_101))
-            guard let field = fields["field"], let input = fields["input"], !hasValue || fields.contains("value") else {
-                throw QueryError(ErrorCode(4_161_102), "\(name) requires 'field', 'input' and 'value' to be specified")
-            }
-            guard case .constant(let constant) = try parser.parse(field), let target = constant?.asString else {
+                value, name, hasValue ? ["field", "input", "value"] : ["field", "input"], required: hasValue ? 3 : 2,
+                codes: ArgumentCodes(notObject: 4_161_100, unknown: 4_161_101, missing: 4_161_102, 4_161_109, 4_161_103)
+            )
+            let (field, input) = (fields["field"] ?? .null, fields["input"] ?? .null)
+            guard case .constant(let constant) = try parser.parse(field) else {
                 throw QueryError(
                     ErrorCode(4_161_106), "\(name) requires 'field' to evaluate to a constant, but got \(brief: field)")
             }
-            try checkName(target, name)
+            guard let target = constant?.asString else {
+                throw QueryError(
+                    ErrorCode(4_161_107), "\(name) requires 'field' to be a string, not \(typeName(constant))")
+            }
+            try checkName(target, name, ErrorCode(9_534_700))
             let inputNode = try parser.parse(input)
             let valueNode =
                 try fields["value"].map { (value) throws(QueryError) in try parser.parse(value) } ?? .constant(nil)
@@ -166,7 +170,7 @@ extension ExpressionOperators {
 
     /// A zero byte would end the name where BSON writes it.
     static func checkName(
-        _ name: BSONString, _ operation: String, _ code: ErrorCode = ErrorCode(4_940_400)
+        _ name: BSONString, _ operation: String, _ code: ErrorCode
     ) throws(QueryError) {
         if name.utf8.contains(0) {
             throw QueryError(code, "Key field cannot contain an embedded null byte in \(operation)")

@@ -1,4 +1,5 @@
 import CairnBSON
+import Foundation
 
 // Text. Positions count bytes (`…Bytes`) or code points (`…CP`), as MongoDB's do.
 extension ExpressionOperators {
@@ -35,16 +36,13 @@ extension ExpressionOperators {
         },
         "$substrCP": nary(min: 3, max: 3) { (values) throws(QueryError) in
             let scalars = Array(try coerced(values[0], "$substrCP").unicodeScalars)
-            guard let start = values[1]?.intExactly, let count = values[2]?.intExactly else {
-                throw QueryError(
-                    ErrorCode(34450),
-                    "$substrCP: starting index and length must be numeric types that a 32-bit integer can represent")
+            let start = try small(values[1], "The starting index of $substrCP", notNumber: 34450, tooLarge: 34451)
+            let count = try small(values[2], "The length of $substrCP", notNumber: 34452, tooLarge: 34453)
+            guard count >= 0 else {
+                throw QueryError(ErrorCode(34454), "$substrCP: length must be a nonnegative integer.")
             }
             guard start >= 0 else {
                 throw QueryError(ErrorCode(34455), "$substrCP: the starting index must be nonnegative integer.")
-            }
-            guard count >= 0 else {
-                throw QueryError(ErrorCode(34454), "$substrCP: length must be a nonnegative integer.")
             }
             var result = String.UnicodeScalarView()
             result.append(contentsOf: scalars.dropFirst(start).prefix(count))
@@ -112,8 +110,14 @@ extension ExpressionOperators {
     static func coerced(_ value: Value?, _ name: String) throws(QueryError) -> String {
         guard let value, !value.isNullish else { return "" }
         switch value {
-        case .string, .symbol, .int32, .int64, .double, .decimal128, .date, .javaScript, .timestamp:
-            return Conversion.text(value) ?? ""
+        case .string, .symbol, .int32, .int64, .decimal128, .date: return Conversion.text(value) ?? ""
+        case .javaScript(let code): return code.string
+        case .double(let number): return String(format: "%g", number.isNaN ? Double.nan : number)
+        case .timestamp(let time):
+            let moment = Int64(time.seconds) * 1_000
+            let (month, day) = (try DateText.format(moment, "%b", zone: .utc), CivilTime(moment).day)
+            let clock = try DateText.format(moment, "%H:%M:%S", zone: .utc)
+            return "\(month) \(day < 10 ? " " : "")\(day) \(clock):\(time.increment)"
         default:
             throw QueryError(ErrorCode(16007), "can't convert from BSON type \(value.type.alias) to String")
         }
@@ -128,17 +132,16 @@ extension ExpressionOperators {
 
     private static func substringBytes(_ values: [Value?], _ name: String) throws(QueryError) -> Value? {
         let bytes = Array(try coerced(values[0], name).utf8)
-        guard let startValue = values[1], startValue.isNumber, let countValue = values[2], countValue.isNumber else {
-            throw QueryError(ErrorCode(16034), "\(name): starting index and length must be numeric types")
+        for (value, (what, code)) in zip(values.dropFirst(), [("starting index", 16034), ("length", 16035)])
+        where value?.isNumber != true {
+            throw QueryError(ErrorCode(Int32(code)), "\(name): \(what) must be a number, but is \(typeName(value))")
         }
-        guard let start = startValue.numericDouble.map({ Int($0.isFinite ? max(min($0, 2e9), -2e9) : 0) }),
-            let count = countValue.numericDouble.map({ Int($0.isFinite ? max(min($0, 2e9), -2e9) : 0) })
-        else { return .null }
+        let (start, count) = (Int(try Numbers.coerced(values[1] ?? 0)), Int(try Numbers.coerced(values[2] ?? 0)))
         guard start >= 0 else {
             throw QueryError(ErrorCode(50752), "\(name): starting index must be non-negative (got: \(start))")
         }
         guard start < bytes.count else { return "" }
-        let end = count < 0 ? bytes.count : min(bytes.count, start + count)
+        let end = count < 0 ? bytes.count : start + min(bytes.count - start, count)
         let isBoundary = { (index: Int) in index >= bytes.count || bytes[index] & 0xC0 != 0x80 }
         guard isBoundary(start) else {
             throw QueryError(ErrorCode(28656), "\(name):  Invalid range, starting index is a UTF-8 continuation byte.")
@@ -182,7 +185,7 @@ extension ExpressionOperators {
             return parser.folded(
                 .nary(
                     { (values) throws(QueryError) in
-                        if hasCharacters, values[1]?.isNullish ?? true { return .null }
+                        if hasCharacters, values[1]?.isNullish ?? true, values[0]?.asString != nil { return .null }
                         return try trimmed(values, left: left, right: right)
                     }, nodes), nodes)
         }
@@ -285,19 +288,20 @@ extension ExpressionOperators {
                 .nary(
                     { (values) throws(QueryError) in
                         var matches: RegexMatches?
-                        guard let input = values[0], !input.isNullish, let pattern = values[1], !pattern.isNullish
-                        else { return try finish(&matches) }
+                        let program =
+                            if let constant { constant } else { try program(values[1] ?? .null, values[2], name) }
+                        guard let input = values[0], !input.isNullish else { return try finish(&matches) }
                         guard let text = input.asString else {
                             throw QueryError(ErrorCode(51104), "\(name) needs 'input' to be of type string")
                         }
-                        let program = if let constant { constant } else { try program(pattern, values[2], name) }
-                        matches = RegexMatches(of: program, in: text)
+                        if let program { matches = RegexMatches(of: program, in: text) }
                         return try finish(&matches)
                     }, nodes), nodes)
         }
     }
 
-    private static func program(_ pattern: Value, _ options: Value?, _ name: String) throws(QueryError) -> RegexProgram
+    /// - Returns: nil for a pattern that is null.
+    private static func program(_ pattern: Value, _ options: Value?, _ name: String) throws(QueryError) -> RegexProgram?
     {
         var letters: String?
         if let options, !options.isNullish {
@@ -307,6 +311,7 @@ extension ExpressionOperators {
             letters = text.string
         }
         switch pattern {
+        case .null, .undefined: return nil
         case .string(let text): return try program(text, letters ?? "")
         case .regex(let regex):
             guard letters == nil || regex.options.isEmpty else {

@@ -1,3 +1,4 @@
+import Algorithms
 import CairnBSON
 
 // Types and conversions.
@@ -34,6 +35,13 @@ extension ExpressionOperators {
             guard let value, !value.isNullish else { return .null }
             return try Conversion.convert(value, to: .binary, subtype: .uuid, format: .uuid)
         },
+        "$toHashedIndexKey": { (parser, value, _) throws(QueryError) in
+            let operand = try parser.parse(value)
+            let hash: ExpressionNode.Unary = { (value) throws(QueryError) in
+                .int64(try HashedIndexKey.of(value ?? .null))
+            }
+            return parser.folded(.unary(hash, operand), [operand])
+        },
         "$convert": { (parser, value, name) throws(QueryError) in
             let operands = try parser.named(value, name, ["input", "to", "onError", "onNull", "format"], required: 2)
             let hasOnError = operands[2] != nil
@@ -43,12 +51,14 @@ extension ExpressionOperators {
                 .nary(
                     { (values) throws(QueryError) in
                         let detailed = values[1]?.asDocument
-                        let type = try targetType(detailed?["type"] ?? values[1] ?? .null)
-                        let subtype = try subtype(detailed?["subtype"] ?? 0)
-                        var format: BinaryText?
-                        if let name = values[4], !name.isNullish { format = try BinaryText(named: name) }
+                        let isNull = values[1]?.isNullish ?? true
+                        let type = isNull ? nil : try targetType(detailed == nil ? values[1] : detailed?["type"])
                         guard let input = values[0], !input.isNullish else { return hasOnNull ? values[3] : .null }
                         guard let type else { return .null }
+                        let isToBinary = type == .binary && (input.type == .string || input.type == .binary)
+                        let subtype = isToBinary ? try subtype(detailed?["subtype"] ?? 0) : .generic
+                        var format: BinaryText?
+                        if let name = values[4], !name.isNullish { format = try BinaryText(named: name) }
                         if format == nil, Conversion.needsFormat(input, to: type) {
                             throw QueryError(
                                 ErrorCode(4_341_115),
@@ -64,14 +74,18 @@ extension ExpressionOperators {
         },
     ]
 
-    /// The type that `$convert` names; nil for null.
-    private static func targetType(_ target: Value) throws(QueryError) -> BSONType? {
-        if target.isNullish { return nil }
+    private static func targetType(_ target: Value?) throws(QueryError) -> BSONType {
+        guard let target, target.type == .string || target.int32Exactly != nil else {
+            throw QueryError(
+                .failedToParse, "$convert's 'to' argument must be a string or an integer, but is \(typeName(target))")
+        }
         let type: BSONType? =
             if let alias = target.asString { BSONType(alias: alias.string) } else {
                 target.intExactly.flatMap(BSONType.init(number:))
             }
-        guard let type else { throw QueryError(.badValue, "Unknown type name in $convert: \(brief: target)") }
+        guard let type else {
+            throw QueryError(target.isNumber ? .failedToParse : .badValue, "Unknown type in $convert: \(brief: target)")
+        }
         return type
     }
 
@@ -174,7 +188,11 @@ enum Conversion {
         case .bool(let flag): return .decimal128(Decimal128(flag ? 1 : 0))
         case .int32, .int64, .double: return value.asDecimal128.map(Value.decimal128)
         case .date(let milliseconds): return .decimal128(Decimal128(milliseconds))
-        case .string(let text): return Decimal128(text.string).map(Value.decimal128)
+        case .string(let text):
+            guard let number = Decimal128(rounding: text.string) else { return nil }
+            // Digits may be lost, but not the whole number: neither 1e7000 nor 1e-7000.
+            let isLost = (number.isZero || number.isInfinite) && Decimal128(text.string) == nil
+            return isLost ? nil : .decimal128(number)
         default: return nil
         }
     }
@@ -208,21 +226,27 @@ enum Conversion {
             return .date(milliseconds: number)
         case .objectID(let id): return .date(milliseconds: Int64(Int32(bitPattern: id.seconds)) * 1000)
         case .timestamp(let time): return .date(milliseconds: Int64(time.seconds) * 1000)
-        case .string(let text): return .date(milliseconds: try WrittenDate.parse(text.string, zone: .utc))
+        case .string(let text):
+            return .date(
+                milliseconds: try WrittenDate.parse(String(text.string.trimming(while: isPadding)), zone: .utc))
         default: return nil
         }
     }
 
+    private static func isPadding(_ character: Character) -> Bool { character.isWhitespace || character == "\0" }
+
     /// A value as `$toString` writes it.
     static func text(_ value: Value) -> String? {
         switch value {
-        case .string(let text), .symbol(let text), .javaScript(let text): return text.string
+        case .string(let text), .symbol(let text): return text.string
         case .bool(let flag): return flag ? "true" : "false"
         case .int32(let number): return String(number)
         case .int64(let number): return String(number)
         case .double(let number):
             if number.isNaN { return "NaN" }
             if number.isInfinite { return number < 0 ? "-Infinity" : "Infinity" }
+            // Swift writes an exponent from 2^53 on, and MongoDB from 10^16 on.
+            if (0x1p53..<1e16).contains(abs(number)) { return String(Int64(number)) }
             let text = "\(number)"
             return text.hasSuffix(".0") ? String(text.dropLast(2)) : text
         case .decimal128(let number): return number.description

@@ -10,7 +10,7 @@ extension Filter {
         guard node.isFitForPartialIndex else {
             throw QueryError(
                 .cannotCreateIndex,
-                "Expression not supported in partial index: \(brief: source). Only $eq, $in, $gt, $gte, $lt, $lte, "
+                "Expression not supported in partial index: \(brief: source). Only $eq, $in, $all, $gt, $gte, $lt, $lte, "
                     + "$exists: true, "
                     + "$type, $and and $or are")
         }
@@ -84,6 +84,7 @@ extension Predicate {
         switch self {
         case .equal, .compare, .exists, .type: true
         case .in(let set): set.patterns.isEmpty
+        case .allOnPath(let predicates): predicates.allSatisfy(\.isFitForPartialIndex)
         case .collated(let given, _, _): given.isFitForPartialIndex
         default: false
         }

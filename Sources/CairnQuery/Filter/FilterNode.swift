@@ -66,6 +66,18 @@ indirect enum FilterNode: Sendable {
         if steps >= 16 { try WorkMeter.count(steps) }
     }
 
+    /// Whether a value passes as that of a field would.
+    static func matchField(_ value: Value, _ predicate: Predicate) throws(QueryError) -> Bool {
+        switch predicate {
+        case .not(let inner): return try !matchField(value, inner)
+        case .allOnPath(let predicates):
+            try WorkMeter.pass(predicates.count)
+            for predicate in predicates where try !matchField(value, predicate) { return false }
+            return true
+        default: return try matchLeaf(value, predicate)
+        }
+    }
+
     private static func match(
         _ document: Document, _ path: FieldPath, _ predicate: Predicate
     ) throws(QueryError) -> Bool {
@@ -153,13 +165,20 @@ indirect enum FilterNode: Sendable {
                 isPreferred = isPreferred || prefers
             }
             return found
-        // Which of its branches held is not noted.
-        case .or: return nil
+        // Which of its branches held is not noted, unless there is one, or MongoDB makes an `$in` of them.
+        case .or(let nodes, _):
+            guard
+                nodes.count == 1
+                    || nodes.allSatisfy({ $0.equatedPath != nil && $0.equatedPath == nodes[0].equatedPath })
+            else { return nil }
+            return try nodes.map { (node) throws(QueryError) in
+                try node.matchedIndex(in: document, preferring: arrayPath)
+            }.compactMap(\.self).min()
         case .path(let path, let predicate):
             switch predicate {
             case .not: return nil
             case .allOnPath(let predicates):
-                for predicate in predicates {
+                for predicate in predicates.reversed() {
                     if let found = try Self.index(document, path, 0, predicate) { return found }
                 }
                 return nil
@@ -174,12 +193,10 @@ indirect enum FilterNode: Sendable {
         return predicate.positionalRank
     }
 
-    /// Whether a condition is on the field, or below it.
-    func mentions(_ field: BSONString) -> Bool {
+    private var equatedPath: String? {
         switch self {
-        case .path(let path, _): path.head == field
-        case .and(let nodes), .or(let nodes, _), .nor(let nodes, _): nodes.contains { $0.mentions(field) }
-        case .always, .expression, .schema: false
+        case .path(let path, .equal), .path(let path, .regex), .path(let path, .collated(.equal, _, _)): path.string
+        default: nil
         }
     }
 
@@ -199,6 +216,7 @@ indirect enum FilterNode: Sendable {
         if index + 1 == path.components.count {
             guard case .array(let array) = value else { return nil }
             switch predicate {
+            case .exists: return array.isEmpty ? nil : 0
             case .elementMatchesFilter, .elementMatchesAll:
                 return try Predicate.firstElement(of: value) { (element) throws(QueryError) in
                     try predicate.matches(.array([element]))

@@ -182,12 +182,8 @@ struct FilterParser {
             }
             return .type(set)
         case "$size":
-            guard value.isNumber, let count = value.intExactly else {
-                throw QueryError(.failedToParse, "Failed to parse $size. Expected an integer: $size: \(brief: value)")
-            }
-            guard count >= 0 else {
-                throw QueryError(
-                    .failedToParse, "Failed to parse $size. Expected a non-negative number in: $size: \(value)")
+            guard let count = value.int32Exactly, count >= 0 else {
+                throw QueryError(.badValue, "Failed to parse $size. Expected a non-negative integer: \(brief: value)")
             }
             return .size(count)
         case "$not": return try negation(value, depth: depth)
@@ -323,7 +319,7 @@ struct FilterParser {
             for element in array {
                 guard let position = element.intExactly, position >= 0, position <= Int(Int32.max) else {
                     throw QueryError(
-                        .failedToParse, "Failed to parse bit position. Expected a non-negative number in: \(name)")
+                        .badValue, "Failed to parse bit position. Expected a non-negative number in: \(name)")
                 }
                 positions.append(position)
             }
@@ -337,7 +333,7 @@ struct FilterParser {
         default:
             guard let mask = value.int64Exactly, mask >= 0 else {
                 throw QueryError(
-                    value.isNumber ? .failedToParse : .badValue,
+                    .badValue,
                     "\(name) takes an Array, a number, or a BinData but received: \(name): \(brief: value)")
             }
             return .bits(BitTest(kind: kind, positions: (0..<63).filter { mask >> Int64($0) & 1 == 1 }))

@@ -84,15 +84,6 @@ public struct Projection: Sendable {
         default: return document
         }
     }
-
-    /// Checks that the filter can say which element the positional `$` stands for.
-    public func check(with filter: Filter) throws(QueryError) {
-        guard let positionalPath, let path = try? FieldPath(positionalPath), !filter.node.mentions(path.head) else {
-            return
-        }
-        throw QueryError(
-            ErrorCode(31277), "Positional projection '\(positionalPath).$' does not match the query document.")
-    }
 }
 
 /// Reads a projection's specification.
@@ -298,6 +289,9 @@ struct ProjectionParser {
         }
         guard !hasElementMatch else {
             throw QueryError(ErrorCode(31256), "Cannot specify positional operator and $elemMatch.")
+        }
+        guard value.isNumber || value.type == .bool else {
+            throw QueryError(ErrorCode(31308), "positional projection cannot be used with a literal")
         }
         guard value.isTruthy else {
             throw QueryError(ErrorCode(31395), "positional projection cannot be used with exclusion")

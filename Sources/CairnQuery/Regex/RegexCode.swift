@@ -11,6 +11,9 @@ final class RegexCode: Sendable {
     /// Steps of one search, beside ``stepsPerByte``.
     private static let stepsMax = 10_000_000
     private static let stepsPerByte = 8
+    /// A pattern such as `(?=.*a)(?=.*b)` passes over the rest of a line from each of its places. That may take the
+    /// square of so many bytes more.
+    private static let quadraticBytesMax = 10 << 10
     /// What a search may keep of the places to go back to: without asking, and at most.
     private static let freeBytes = 32 << 10
     private static let bytesMax = 128 << 20
@@ -164,7 +167,9 @@ final class RegexCode: Sendable {
         }
         guard unsafe data != nil, unsafe context != nil else { return (PCRE2_ERROR_NOMEMORY, []) }
         let offset = start - text.startIndex
-        var progress = Progress(cost: cost, stepsLeft: Self.stepsMax + Self.stepsPerByte * text.count, position: offset)
+        let line = min(text.count, Self.quadraticBytesMax)
+        let steps = Self.stepsMax + Self.stepsPerByte * text.count + 2 * line * line
+        var progress = Progress(cost: cost, stepsLeft: steps, position: offset)
         unsafe pcre2_set_match_limit_8(context, UInt32(clamping: progress.stepsLeft / cost.steps))
         unsafe pcre2_set_heap_limit_8(context, UInt32(bytes >> 10))
         unsafe pcre2_set_depth_limit_8(context, UInt32(bytes >> 7))

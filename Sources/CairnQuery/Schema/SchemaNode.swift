@@ -69,6 +69,12 @@ final class SchemaNode: Sendable {
     }
 }
 
+extension SchemaNode: ValueTest {
+    var looksIntoLeafArrays: Bool { false }
+
+    func matches(_ value: Value?) -> Bool { value != nil && isValid(value) }
+}
+
 extension SchemaNode.Check {
     /// What the check takes by itself, without the schemas in it.
     private func steps(for value: Value) -> Int {
@@ -102,10 +108,12 @@ extension SchemaNode.Check {
         case .oneOf(let values): return values.contains(value.unordered)
         case .maximum(let bound, let isExclusive):
             guard value.isNumber else { return true }
+            guard Numbers.isNaN(value) == Numbers.isNaN(bound) else { return false }
             let order = Value.compare(value, bound)
             return isExclusive ? order < 0 : order <= 0
         case .minimum(let bound, let isExclusive):
             guard value.isNumber else { return true }
+            guard Numbers.isNaN(value) == Numbers.isNaN(bound) else { return false }
             let order = Value.compare(value, bound)
             return isExclusive ? order > 0 : order >= 0
         case .multipleOf(let divisor):
@@ -140,12 +148,15 @@ extension SchemaNode.Check {
             return true
         case .required(let names):
             guard let document = value.asDocument else { return true }
-            return try names.allSatisfy { try document.metered($0) != nil }
+            return try names.allSatisfy { try Self.has($0, document) }
         case .maximumProperties(let most): return value.asDocument.map { $0.count <= most } ?? true
         case .minimumProperties(let least): return value.asDocument.map { $0.count >= least } ?? true
         case .properties(let properties):
             guard let document = value.asDocument else { return true }
-            return try properties.allSatisfy { $0.schema.isValid(try document.metered($0.name)) }
+            return try properties.allSatisfy { name, schema in
+                guard let path = Self.path(name) else { return schema.isValid(try document.metered(name)) }
+                return try !Self.has(name, document) || FilterNode.match(document, path, 0, schema)
+            }
         case .additionalProperties: return additionalNames(of: value).isEmpty
         case .patternProperties(let properties):
             guard let document = value.asDocument else { return true }
@@ -158,10 +169,10 @@ extension SchemaNode.Check {
             return true
         case .dependencies(let dependencies):
             guard let document = value.asDocument else { return true }
-            for (name, needs) in dependencies where try document.metered(name) != nil {
+            for (name, needs) in dependencies where try Self.has(name, document) {
                 switch needs {
                 case .names(let names):
-                    guard try names.allSatisfy({ try document.metered($0) != nil }) else { return false }
+                    guard try names.allSatisfy({ try Self.has($0, document) }) else { return false }
                 case .schema(let schema): guard schema.isValid(value) else { return false }
                 }
             }
@@ -171,6 +182,16 @@ extension SchemaNode.Check {
         case .exactlyOneOf(let schemas): return schemas.filter { $0.isValid(value) }.count == 1
         case .not(let schema): return !schema.isValid(value)
         }
+    }
+
+    /// A name with dots is a path, as in a filter.
+    private static func path(_ name: BSONString) -> FieldPath? {
+        name.utf8.contains(UInt8(ascii: ".")) ? try? FieldPath(lenient: name.string) : nil
+    }
+
+    private static func has(_ name: BSONString, _ document: Document) throws(QueryError) -> Bool {
+        guard let path = path(name) else { return try document.metered(name) != nil }
+        return try FilterNode.match(document, path, 0, Predicate.exists)
     }
 
     /// The properties that `additionalProperties` objects to.
@@ -237,7 +258,8 @@ private struct SchemaParser {
                 _ = try bool(keyword, value)
                 continue
             case "multipleOf":
-                guard value.isNumber, Value.compare(value, 0) > 0 else { throw mustBe(keyword, "a positive number") }
+                guard value.isNumber else { throw mustBe(keyword, "a number") }
+                guard value > 0 else { throw failure("$jsonSchema keyword 'multipleOf' must have a positive value") }
                 check = .multipleOf(value)
             case "maxLength": check = .maximumLength(try count(keyword, value))
             case "minLength": check = .minimumLength(try count(keyword, value))
@@ -334,8 +356,9 @@ private struct SchemaParser {
     }
 
     private func count(_ keyword: String, _ value: Value) throws(QueryError) -> Int {
-        guard let count = value.intExactly else { throw mustBe(keyword, "a number representable as a 64-bit integer") }
-        guard count >= 0 else { throw failure("$jsonSchema keyword '\(keyword)' must be a non-negative number") }
+        guard let count = value.intExactly, count >= 0 else {
+            throw failure("$jsonSchema keyword '\(keyword)' must be a non-negative integer")
+        }
         return count
     }
 

@@ -23,6 +23,7 @@ public struct Update: Sendable {
     public let kind: Kind
     private let body: Body
     private let arrayFilters: [String: ArrayFilter]
+    private var alwaysPushes = false
     /// The array in front of the positional `$`, when a path has one: apply with ``Filter/matchedArrayIndex(in:arrayPath:)``.
     public let positionalPath: String?
     /// The paths that may change, cut before the first array step; nil when any may.
@@ -49,7 +50,7 @@ public struct Update: Sendable {
                 self.arrayFilters = parser.arrayFilters
                 positionalPath = parser.positionalPath
                 touchedPaths = parser.touchedPaths
-                checksDepth = parser.checksDepth
+                (checksDepth, alwaysPushes) = (parser.checksDepth, parser.alwaysPushes)
                 let byteCount = arrayFilters.reduce(document.byteCount) { $0 + $1.byteCount }
                 remains = .of((body, self.arrayFilters, touchedPaths), parsedFrom: byteCount)
                 return
@@ -109,7 +110,7 @@ public struct Update: Sendable {
         case .pipeline(let stages):
             result = try Self.replace(id, Self.apply(stages, to: document))
         }
-        var isModified = result != document
+        var isModified = alwaysPushes || result != document
         // MongoDB compares a replacement as it was sent, where `_id` may not be the first field, with the document, where it is.
         // Programs take `nModified: 0` for a sign that somebody else was faster.
         if case .replacement(let replacement) = body, replacement.first?.isNamed("_id") == false,

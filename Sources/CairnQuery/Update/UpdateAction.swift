@@ -52,7 +52,7 @@ enum UpdateAction: Sendable {
                         + "\(brief: Self.id(situation))}"
                 )
             }
-            return sum
+            return Self.result(sum, replacing: value)
         case .multiply(let factor):
             let current = value ?? Self.zero(like: factor)
             try Self.requireNumber(current, path, "$mul", situation)
@@ -63,7 +63,7 @@ enum UpdateAction: Sendable {
                         + "\(brief: Self.id(situation))}"
                 )
             }
-            return product
+            return value.map { Self.result(product, replacing: $0) } ?? product
         case .minimum(let bound, let collation):
             guard let value else { return bound }
             return Value.compare(bound, value, under: collation) < 0 ? bound : value
@@ -113,6 +113,11 @@ enum UpdateAction: Sendable {
             return moved
         case .renamedAway: return nil
         }
+    }
+
+    /// An equal number of the same type changes nothing, whatever the sign of its zero or the zeros at its end.
+    private static func result(_ new: Value, replacing old: Value) -> Value {
+        new.type == old.type && new == old ? old : new
     }
 
     private static func zero(like value: Value) -> Value {
@@ -274,7 +279,7 @@ enum PullCondition: Sendable {
         case .equal(let value, let collation): return try element.meteredKey(under: collation) == value
         case .predicates(let predicates):
             try WorkMeter.pass(predicates.count)
-            for predicate in predicates where try !FilterNode.matchLeaf(element, predicate) { return false }
+            for predicate in predicates where try !FilterNode.matchField(element, predicate) { return false }
             return true
         case .filter(let node):
             guard case .document(let document) = element else { return false }

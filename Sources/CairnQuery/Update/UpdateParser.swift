@@ -7,6 +7,8 @@ struct UpdateParser {
     private(set) var positionalPath: String?
     private(set) var touchedPaths: [String] = []
     private(set) var checksDepth = false
+    /// Whether a `$push` adds to every document, which counts as a change even if its `$slice` undoes it.
+    private(set) var alwaysPushes = false
     private var usedFilters: Set<String> = []
     private var scope: VariableScope
 
@@ -65,7 +67,10 @@ struct UpdateParser {
         case "$max": try insert(.maximum(value, scope.context.collation), at: path, with: value)
         case "$currentDate": try insert(.set(try currentDate(path, value)), at: path)
         case "$rename": try rename(path, value)
-        case "$push": try insert(.push(try push(path, value)), at: path, with: value)
+        case "$push":
+            let specification = try push(path, value)
+            try insert(.push(specification), at: path, with: value)
+            alwaysPushes = alwaysPushes || !specification.values.isEmpty && !path.contains("$[")
         case "$addToSet": try insert(.addToSet(try additions(value), scope.context.collation), at: path, with: value)
         case "$pop":
             guard let end = value.int64Exactly, end == 1 || end == -1 else {

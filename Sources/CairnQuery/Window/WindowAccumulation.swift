@@ -131,44 +131,62 @@ final class EndColumn: WindowColumn {
 }
 
 /// `$covariancePop` and `$covarianceSamp` over pairs `[x, y]`, in one pass (Welford; merged as Chan et al. do). What is no
-/// pair of numbers does not count.
+/// pair of numbers does not count. Infinities and NaN are summed apart, and are the result once there are enough others.
 final class CovarianceAccumulator: Accumulator {
     private let isSample: Bool
     private var count: Int64 = 0
-    private var meanX = 0.0
-    private var meanY = 0.0
-    private var products = 0.0
+    private var (meanX, meanY, products): (Value, Value, Value) = (0.0, 0.0, 0.0)
+    private var special = Value.double(0)
 
     init(isSample: Bool) { self.isSample = isSample }
 
     override func add(_ value: Value?) {
-        guard let pair = value?.asArray, let x = pair[0]?.numericDouble, let y = pair[1]?.numericDouble else { return }
-        count += 1
-        let delta = x - meanX
-        meanX += delta / Double(count)
-        meanY += (y - meanY) / Double(count)
-        products += delta * (y - meanY)
+        guard let pair = value?.asArray, pair.count == 2, let x = pair[0], let y = pair[1], x.isNumber, y.isNumber
+        else { return }
+        let odd = [x, y].filter { Numbers.isNaN($0) || Numbers.isInfinite($0) }
+        if odd.isEmpty { add(count: 1, x, y, products: 0.0) } else { special = odd.reduce(special, Self.sum) }
     }
 
-    override func partial() -> Value {
-        .document(["n": .int64(count), "x": .double(meanX), "y": .double(meanY), "p": .double(products)])
-    }
-
-    override func merge(_ partial: Value) {
-        guard let document = partial.asDocument, let other = document["n"]?.int64Exactly, other > 0 else { return }
+    private func add(count other: Int64, _ x: Value, _ y: Value, products more: Value) {
+        guard other > 0 else { return }
+        let (deltaX, deltaY) = (Self.real(x, meanX, -, -), Self.real(y, meanY, -, -))
         let total = count + other
-        let deltaX = (document["x"]?.numericDouble ?? 0) - meanX
-        let deltaY = (document["y"]?.numericDouble ?? 0) - meanY
-        products +=
-            (document["p"]?.numericDouble ?? 0) + deltaX * deltaY * Double(count) * Double(other) / Double(total)
-        meanX += deltaX * Double(other) / Double(total)
-        meanY += deltaY * Double(other) / Double(total)
+        func scaled(_ value: Value, by factor: Int64) -> Value {
+            Self.real(Self.real(value, .int64(factor), *, *), .int64(total), /, /)
+        }
+        if count > 0 {
+            products = Self.sum(products, scaled(Self.real(deltaX, deltaY, *, *), by: count * other))
+        }
+        products = Self.sum(products, more)
+        (meanX, meanY) = (Self.sum(meanX, scaled(deltaX, by: other)), Self.sum(meanY, scaled(deltaY, by: other)))
         count = total
     }
 
+    /// A double meets a decimal with all its digits: it is a mean so far, and nothing that a user has written.
+    private static func real(
+        _ left: Value, _ right: Value, _ doubles: (Double, Double) -> Double,
+        _ decimals: (Decimal128, Decimal128) -> Decimal128
+    ) -> Value {
+        func widened(_ value: Value, beside other: Value) -> Value {
+            guard case .double(let number) = value, other.type == .decimal128 else { return value }
+            return .decimal128(Decimal128(allDigitsOf: number))
+        }
+        return Numbers.real(widened(left, beside: right), widened(right, beside: left), doubles, decimals)
+    }
+
+    private static func sum(_ left: Value, _ right: Value) -> Value { Self.real(left, right, +, +) }
+
+    override func partial() -> Value { [.int64(count), meanX, meanY, products, special] }
+
+    override func merge(_ partial: Value) {
+        guard let parts = partial.asArray.map({ Array($0) }), parts.count == 5 else { return }
+        add(count: parts[0].int64Exactly ?? 0, parts[1], parts[2], products: parts[3])
+        special = Self.sum(special, parts[4])
+    }
+
     override func result() -> Value {
-        let divisor = isSample ? count - 1 : count
-        return divisor > 0 ? .double(products / Double(divisor)) : .null
+        guard count > 1 else { return count == 1 && !isSample ? 0.0 : .null }
+        return special != 0 ? special : Self.real(products, .int64(isSample ? count - 1 : count), /, /)
     }
 }
 

@@ -15,14 +15,11 @@ extension WindowFunction {
                     make: { () throws(QueryError) in try specification.makeAccumulator(group: nil) },
                     input: { (index) throws(QueryError) in try specification.input(of: partition.documents[index]) })
             }
-        case .covariance(let isSample, let x, let y, let bounds):
+        case .covariance(let isSample, let pair, let bounds):
             return try AccumulatedColumn(
                 bounds, over: partition, style: .partials, bytesMax: bytesMax,
                 make: { () throws(QueryError) in CovarianceAccumulator(isSample: isSample) },
-                input: { (index) throws(QueryError) in
-                    let document = partition.documents[index]
-                    return [try x.evaluate(document) ?? .null, try y.evaluate(document) ?? .null]
-                })
+                input: { (index) throws(QueryError) in try pair.evaluate(partition.documents[index]) })
         case .integral(let input, let unit, let bounds):
             let axis = try PartitionAxis(partition, unit: unit, "$integral")
             return try AccumulatedColumn(
@@ -132,36 +129,25 @@ final class DerivativeColumn: WindowColumn {
 /// `$expMovingAvg`. Where the input is no number the average stays as it was.
 final class MovingAverageColumn: WindowColumn {
     private let input: ExpressionProgram
-    private let weight: WindowFunction.Weight
+    private let alpha: Decimal128
     private let partition: WindowPartition
-    private var average: Value?
+    /// A decimal whatever the input is, as in MongoDB.
+    private var average: Decimal128?
+    private var hasDecimals = false
 
     init(_ input: ExpressionProgram, _ weight: WindowFunction.Weight, _ partition: WindowPartition) {
         self.input = input
-        self.weight = weight
+        alpha = weight.value
         self.partition = partition
     }
 
     override func value(at index: Int) throws(QueryError) -> Value {
-        guard let value = try input.evaluate(partition.documents[index]), value.isNumber else {
-            return average ?? .null
+        if let value = try input.evaluate(partition.documents[index]), let number = value.asDecimal128 {
+            average = average.map { number * alpha + $0 * (.one - alpha) } ?? number
+            hasDecimals = hasDecimals || value.type == .decimal128
         }
-        let next: Value
-        if let average {
-            if Numbers.kind(value) == .decimal || Numbers.kind(average) == .decimal {
-                let alpha = weight.value
-                next = .decimal128(
-                    (value.asDecimal128 ?? .nan) * alpha
-                        + (average.asDecimal128 ?? .nan) * (Decimal128.one - alpha))
-            } else {
-                let alpha = weight.double
-                next = .double((value.numericDouble ?? 0) * alpha + (average.numericDouble ?? 0) * (1 - alpha))
-            }
-        } else {
-            next = value
-        }
-        average = next
-        return next
+        guard let average else { return .null }
+        return hasDecimals ? .decimal128(average) : .double(average.doubleValue)
     }
 }
 
@@ -182,7 +168,7 @@ final class ShiftColumn: WindowColumn {
     override func value(at index: Int) throws(QueryError) -> Value {
         let place = index + distance
         guard place >= 0, place < partition.count else { return otherwise }
-        return try input.evaluate(partition.documents[place]) ?? .null
+        return try input.evaluate(partition.documents[place]) ?? otherwise
     }
 }
 

@@ -31,7 +31,7 @@ enum WindowBounds: Sendable {
 /// What a field of `$setWindowFields` is computed with.
 enum WindowFunction: Sendable {
     case accumulate(AccumulatorSpecification, WindowBounds)
-    case covariance(isSample: Bool, ExpressionProgram, ExpressionProgram, WindowBounds)
+    case covariance(isSample: Bool, pair: ExpressionProgram, WindowBounds)
     case derivative(ExpressionProgram, unit: DateUnit?, WindowBounds)
     case integral(ExpressionProgram, unit: DateUnit?, WindowBounds)
     case expMovingAverage(ExpressionProgram, Weight)
@@ -50,13 +50,6 @@ enum WindowFunction: Sendable {
             switch self {
             case .documents(let count): Decimal128(2) / (Decimal128(count) + .one)
             case .alpha(let alpha): alpha.asDecimal128 ?? .one
-            }
-        }
-
-        var double: Double {
-            switch self {
-            case .documents(let count): 2 / (Double(count) + 1)
-            case .alpha(let alpha): alpha.numericDouble ?? 1
             }
         }
     }

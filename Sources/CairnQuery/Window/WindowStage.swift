@@ -14,6 +14,7 @@ final class WindowRunner: BlockingRunner {
     }
 
     private let specification: WindowFieldsSpecification
+    private let collation: Collation?
     private let bytesMax: Int
     private let share: MemoryShare
     private var entries: [Entry] = []
@@ -25,7 +26,7 @@ final class WindowRunner: BlockingRunner {
 
     init(_ specification: WindowFieldsSpecification, _ upstream: StageRunner, _ context: QueryContext) {
         self.specification = specification
-        bytesMax = context.memoryBytesMax
+        (bytesMax, collation) = (context.memoryBytesMax, context.collation)
         share = MemoryShare(context.memory)
         super.init(upstream)
     }
@@ -44,11 +45,32 @@ final class WindowRunner: BlockingRunner {
         var document = entries[position].document
         for (output, column) in zip(specification.outputs, columns) {
             try WorkMeter.pass(8 + document.byteCount >> 3)
-            document = document.setting(output.path, to: try column.value(at: position - partitionStart))
+            document = try Self.adding(
+                column.value(at: position - partitionStart), at: output.path.components[...], to: document)
             try Pipeline.check(document, madeBy: "$setWindowFields")
         }
         position += 1
         return document
+    }
+
+    /// As `$addFields` does it: in each element of an array on the way.
+    private static func adding(_ new: Value, at path: ArraySlice<FieldPath.Component>, to document: Document)
+        throws(QueryError) -> Document
+    {
+        func within(_ value: Value?) throws(QueryError) -> Value {
+            guard case .array(let array)? = value else {
+                return .document(try adding(new, at: path.dropFirst(), to: value?.asDocument ?? Document()))
+            }
+            var elements = ArrayBuilder()
+            for element in array {
+                try WorkMeter.pass(2)
+                elements.append(try within(element))
+                try Pipeline.check(byteCount: elements.byteCount, madeBy: "$setWindowFields")
+            }
+            return .array(elements.finish())
+        }
+        guard let name = path.first?.name else { return document }
+        return document.replacing(name.string, with: path.count == 1 ? new : try within(document[name]))
     }
 
     override func take(_ document: Document) throws(QueryError) {
@@ -58,7 +80,7 @@ final class WindowRunner: BlockingRunner {
                 .typeMismatch, "An expression used to partition cannot evaluate to value of type array")
         }
         let entry = Entry(
-            partition: partition.isNullish ? .null : partition,
+            partition: partition.isNullish ? .null : try partition.meteredKey(under: collation),
             key: try specification.order?.keyValues(of: document) ?? [], number: entries.count, document: document)
         entries.append(entry)
         bytes += document.byteCount + 128 + entry.key.count * 48 + MemorySize.of(partition)

@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnSecurity
 
@@ -6,29 +7,29 @@ extension RoutedCommand {
     package static let backups: [RoutedCommand] = [
         RoutedCommand(
             CommandSpecification(
-                [CommandField("cairnBackup")],
+                [DeclaredField("cairnBackup")],
                 help: "chooses a version for a backup, and lists the catalog and the users at it", effect: .administers,
                 access: .cluster([.readBackupFile]), traits: [.adminOnly, .unprofiled])
         ) { (router, command) throws(QueryError) in try await router.backups.begin(command) },
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("cairnBackupPage"), CommandField("collection", .long),
-                    CommandField("group", .long), CommandField("version", .long),
+                    DeclaredField("cairnBackupPage"), DeclaredField("collection", .long),
+                    DeclaredField("group", .long), DeclaredField("version", .long),
                 ],
                 help: "returns what a group had of a collection at a backup's version", effect: .reads,
                 access: .cluster([.readBackupFile]), traits: [.adminOnly, .unprofiled])
         ) { (router, command) throws(QueryError) in try await router.backups.page(command) },
         RoutedCommand(
             CommandSpecification(
-                [CommandField("cairnRestoreSessions")],
+                [DeclaredField("cairnRestoreSessions")],
                 help: "notes the last writes of a backup's sessions, so that none is applied again",
                 effect: .administers,
                 access: .cluster([.forceUUID]), traits: [.adminOnly, .unprofiled])
         ) { (router, command) throws(QueryError) in try await router.backups.restoreSessions(command) },
         RoutedCommand(
             CommandSpecification(
-                [CommandField("cairnBackupState")],
+                [DeclaredField("cairnBackupState")],
                 help: "notes how backups have gone, and returns all that is noted", effect: .reads,
                 access: .rule {
                     $0.rights.allow(onCluster: [.readBackupFile]) || $0.rights.allow(onCluster: [.forceUUID])

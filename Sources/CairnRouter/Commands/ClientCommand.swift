@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnProtocol
 import CairnSecurity
@@ -88,6 +89,11 @@ public struct ClientCommand: Sendable {
         }
         guard try body.string("$db") != nil else {
             throw QueryError(.missingRequiredField, "OP_MSG requests require a $db argument")
+        }
+        let body = body.withoutNulls { field in
+            // The command's own field stays, whatever it holds.
+            declaration.specification.fields.dropFirst().first { field.isNamed($0.name) }?.kind
+                ?? DeclaredField.generic[field.name.string]?.kind
         }
         self.init(
             declaration, name: first.name.string, database: database, body: body, sequences: sequences,

@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnProtocol
 import CairnSecurity
@@ -46,9 +47,9 @@ package struct CommandSpecification: Sendable {
     }
 
     package struct Traits: OptionSet, Sendable {
-        package let rawValue: UInt8
+        package let rawValue: UInt16
 
-        package init(rawValue: UInt8) { self.rawValue = rawValue }
+        package init(rawValue: UInt16) { self.rawValue = rawValue }
 
         /// Version 1 of the Stable API has it.
         package static let stable = Traits(rawValue: 1 << 0)
@@ -67,10 +68,12 @@ package struct CommandSpecification: Sendable {
         package static let unprofiled = Traits(rawValue: 1 << 6)
         /// Its fields hold a password or a proof of one. Reports and logs show its name alone.
         package static let secret = Traits(rawValue: 1 << 7)
+        /// It reads, and takes a write concern for the stages that write.
+        package static let mayWrite = Traits(rawValue: 1 << 8)
     }
 
     /// In the order in which they are documented. The first is the command's own, and gives it its name.
-    package let fields: [CommandField]
+    package let fields: [DeclaredField]
     /// Older spellings of its name.
     package let aliases: [String]
     /// What `listCommands` says of it.
@@ -88,7 +91,7 @@ package struct CommandSpecification: Sendable {
     package var name: String { fields[0].name }
 
     package init(
-        _ fields: [CommandField], aliases: [String] = [], help: String, effect: Effect, access: Access,
+        _ fields: [DeclaredField], aliases: [String] = [], help: String, effect: Effect, access: Access,
         traits: Traits = [], timeLimit: TimeLimit = .usual, statementsField: String? = nil, kind: Kind = .command,
         tally: Tally = .none, subject: Subject = .ownField
     ) {
@@ -106,7 +109,7 @@ package struct CommandSpecification: Sendable {
     }
 
     /// Whether a field is one of its own, or one that any command may have.
-    func takes(_ field: String) -> Bool { CommandField.generic[field] != nil || fields.contains { $0.name == field } }
+    func takes(_ field: String) -> Bool { DeclaredField.generic[field] != nil || fields.contains { $0.name == field } }
 
     /// - Throws: code 13 when it may not run on that database.
     package func check(database: String) throws(QueryError) {

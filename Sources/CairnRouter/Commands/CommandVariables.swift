@@ -42,11 +42,10 @@ struct CommandVariables {
                 throw QueryError(
                     .badValue, "'let' may have \(Self.variablesMax) variables; put more values into an array")
             }
-            var builder = DocumentBuilder()
+            var (builder, environment) = (DocumentBuilder(), environment)
             // A view may filter by the user's roles, so no client may say what they are.
             for variable in variables where variable.name != Self.userRoles {
-                let value = try Expression(parsing: variable.value, context: environment).evaluate(Document())
-                builder.append(variable.name, value ?? .null)
+                builder.append(variable.name, try environment.define(variable.name.string, as: variable.value))
                 guard builder.byteCount <= Update.documentBytesMax else {
                     throw QueryError(
                         .bsonObjectTooLarge, "the variables of a command exceed \(Update.documentBytesMax) bytes")

@@ -41,20 +41,8 @@ extension Optional<Value> {
 
     func integer(_ name: String) throws(QueryError) -> Int64? {
         guard let value = self, value != .null else { return nil }
-        switch value {
-        case .int32(let number): return Int64(number)
-        case .int64(let number): return number
-        case .double(let number):
-            // A number beyond the range counts as the nearest that is in it, as MongoDB has it.
-            if number.isNaN { return 0 }
-            if number >= 9.2e18 { return .max }
-            if number <= -9.2e18 { return .min }
-            return Int64(number)
-        case .decimal128:
-            guard let whole = value.asInt64Exactly else { throw .wrongType(name, value, "long") }
-            return whole
-        default: throw .wrongType(name, value, "number")
-        }
+        guard let number = value.nearestCount else { throw .wrongType(name, value, "number") }
+        return number
     }
 
     /// An integer that may not be negative.
@@ -67,15 +55,7 @@ extension Optional<Value> {
     }
 
     /// Whether a flag is set; numbers count as in MongoDB, 0 for false.
-    var flag: Bool? {
-        switch self {
-        case .bool(let flag): flag
-        case .int32(let number): number != 0
-        case .int64(let number): number != 0
-        case .double(let number): number != 0
-        default: nil
-        }
-    }
+    var flag: Bool? { flatMap { $0.isNumber || $0.type == .bool ? $0.isTruthy : nil } }
 }
 
 extension BSONArray {
@@ -96,9 +76,7 @@ extension BSONArray {
 }
 
 extension QueryError {
-    static func missing(_ field: String) -> QueryError {
-        QueryError(.missingRequiredField, "BSON field '\(field)' is missing but a required field")
-    }
+    static func missing(_ field: String) -> QueryError { DeclaredField.missing(field) }
 
     static func wrongType(_ field: String, _ value: Value, _ expected: String) -> QueryError {
         QueryError(

@@ -182,7 +182,7 @@ package final class Cursors: RouterPart {
         if !isOpen, table.remove(id) != nil { cursor.close() }
         return try await reply(
             id: isOpen ? id : 0, namespace: namespace, batch: batch, isFirst: false,
-            token: cursor.changes?.token.document)
+            token: cursor.changes?.token)
     }
 
     /// `killCursors`.

@@ -44,10 +44,9 @@ extension Definitions {
         for element in command.body {
             let name = element.name.string
             if ["validator", "validationLevel", "validationAction"].contains(name) {
-                if name != "validator" { try CollectionOptions.checkValidation(name, element.value) }
                 changes.append((name, element.value))
             } else if name == "changeStreamPreAndPostImages" {
-                keepsImages = try CollectionOptions.keepsImages(element.value)
+                keepsImages = CollectionOptions.keepsImages(element.value)
             } else if name == "cappedSize" || name == "cappedMax" {
                 cappedChanges = try CappedChange(command.body)
             } else if name == "expireAfterSeconds" {
@@ -55,10 +54,9 @@ extension Definitions {
             } else if name == "viewOn" || name == "pipeline" {
                 throw QueryError(.invalidOptions, "option only supported on a view: \(name)")
             } else if name == "index" {
-                guard case .document(let index) = element.value else {
-                    throw .wrongType("collMod.index", element.value, "object")
-                }
-                indexChange = try IndexChange(index)
+                indexChange = try IndexChange(IndexChange.fields.read(element.value, as: "collMod.index"))
+            } else if name == "dryRun", !element.value.isTruthy {
+                continue
             } else if !Definitions.ignoredOptions.contains(name), name != "collMod", name != "comment" {
                 throw QueryError(
                     .commandNotSupported, "the option '\(name)' of collMod is not supported by this version of Cairn")
@@ -115,12 +113,8 @@ private struct CappedChange {
     private let documents: Int64??
 
     init(_ body: Document) throws(QueryError) {
-        bytes = try body.integer("cappedSize").map { (size) throws(QueryError) in
-            try CollectionOptions.check(size: size, "cappedSize")
-        }
-        documents = try body.integer("cappedMax").map { (max) throws(QueryError) in
-            try CollectionOptions.check(max: max, "cappedMax")
-        }
+        bytes = try body.integer("cappedSize")
+        documents = try body.integer("cappedMax").map { $0 > 0 ? $0 : nil }
     }
 
     func apply(to descriptor: inout CollectionDescriptor) throws(QueryError) {
@@ -137,7 +131,13 @@ private struct CappedChange {
 }
 
 /// What `collMod` is to change of one index.
-private struct IndexChange {
+struct IndexChange {
+    static let fields = [
+        DeclaredField("name", .string), DeclaredField("keyPattern", .object), DeclaredField("hidden", .flag),
+        DeclaredField("expireAfterSeconds", .number), DeclaredField("unique", .flag),
+        DeclaredField("prepareUnique", .flag),
+    ]
+
     private let name: String?
     private let keyPattern: Document?
     private var isHidden: Bool?
@@ -152,23 +152,14 @@ private struct IndexChange {
         guard name != nil || keyPattern != nil else {
             throw QueryError(.invalidOptions, "Must specify either index name or key pattern.")
         }
-        for element in document {
-            switch element.name.string {
-            case "name", "keyPattern": continue
-            case "hidden":
-                guard element.value.isNumber || element.value.asBool != nil else {
-                    throw QueryError(.invalidOptions, "hidden field must be a boolean")
-                }
-                isHidden = element.value.isTruthy
-            case "expireAfterSeconds":
-                expireAfterSeconds = try IndexSpecification.seconds(element.value, ifWrong: .invalidOptions)
-            case "unique", "prepareUnique":
-                throw QueryError(
-                    .commandNotSupported,
-                    "collMod cannot make an index unique in this version of Cairn: create a unique index instead")
-            case let option:
-                throw QueryError(.unknownField, "BSON field 'collMod.index.\(option)' is an unknown field.")
-            }
+        guard !document.contains("unique"), !document.contains("prepareUnique") else {
+            throw QueryError(
+                .commandNotSupported,
+                "collMod cannot make an index unique in this version of Cairn: create a unique index instead")
+        }
+        isHidden = document["hidden"]?.isTruthy
+        expireAfterSeconds = try document["expireAfterSeconds"].map { (value) throws(QueryError) in
+            try IndexSpecification.seconds(value, ifWrong: .invalidOptions)
         }
         guard isHidden != nil || expireAfterSeconds != nil else {
             throw QueryError(.invalidOptions, "no expireAfterSeconds, hidden, unique, or prepareUnique field")

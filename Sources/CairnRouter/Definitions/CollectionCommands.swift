@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnSecurity
 
@@ -7,39 +8,40 @@ extension RoutedCommand {
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("create", .collection), CommandField("validator", .object),
-                    CommandField("validationLevel", .string), CommandField("validationAction", .string),
-                    CommandField("collation", .object), CommandField("viewOn", .string),
-                    CommandField("pipeline", .array), CommandField("timeseries", .object),
-                    CommandField("clusteredIndex"), CommandField("expireAfterSeconds"),
-                    CommandField("encryptedFields", .object), CommandField("changeStreamPreAndPostImages", .object),
-                    CommandField("idIndex", .object), CommandField("capped", .flag, isStable: false),
-                    CommandField("size", .number, isStable: false), CommandField("max", .number, isStable: false),
-                    CommandField("autoIndexId", .flag, isStable: false),
-                    CommandField("storageEngine", .object, isStable: false),
-                    CommandField("indexOptionDefaults", .object, isStable: false),
-                    CommandField("flags", .number, isStable: false),
-                    CommandField("placement", .string, isStable: false),
-                ],
+                    DeclaredField("create", .collection),
+                    DeclaredField("collation", .object), DeclaredField("viewOn", .string),
+                    DeclaredField("pipeline", .array), DeclaredField("timeseries", .object),
+                    DeclaredField("clusteredIndex"), DeclaredField("expireAfterSeconds"),
+                    DeclaredField("encryptedFields", .object), .images,
+                    DeclaredField("idIndex", .record(CollectionOptions.idIndexFields)),
+                    DeclaredField("capped", .flag, isStable: false),
+                    DeclaredField("size", CollectionOptions.cappedBytes, isStable: false),
+                    DeclaredField("max", CollectionOptions.cappedCount, isStable: false),
+                    DeclaredField("autoIndexId", .flag, isStable: false),
+                    DeclaredField("storageEngine", .object, isStable: false),
+                    DeclaredField("indexOptionDefaults", .object, isStable: false),
+                    DeclaredField("flags", .number, isStable: false),
+                    DeclaredField("placement", .word(["spread", "single"]), isStable: false),
+                ] + DeclaredField.validation,
                 help: "creates a collection", effect: .administers, access: .creating,
                 traits: [.stable, .transactional])
         ) { (router, command) throws(QueryError) in try await router.definitions.create(command) },
         RoutedCommand(
             CommandSpecification(
-                [CommandField("drop", .collection)],
+                [DeclaredField("drop", .collection)],
                 help: "drops a collection", effect: .administers, access: .collection([.dropCollection]),
                 traits: [.stable])
         ) { (router, command) throws(QueryError) in try await router.definitions.drop(command) },
         RoutedCommand(
             CommandSpecification(
-                [CommandField("dropDatabase")],
+                [DeclaredField("dropDatabase", .count(1...1), isRequired: true)],
                 help: "drops a database", effect: .administers, access: .database([.dropDatabase]), traits: [.stable])
         ) { (router, command) throws(QueryError) in try await router.definitions.dropDatabase(command) },
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("renameCollection", .string), CommandField("to", .string),
-                    CommandField("dropTarget", .flag),
+                    DeclaredField("renameCollection", .string), DeclaredField("to", .string),
+                    DeclaredField("dropTarget", .bool),
                 ],
                 help: "renames a collection", effect: .administers, access: .renaming,
                 traits: [.adminOnly])
@@ -47,22 +49,21 @@ extension RoutedCommand {
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("collMod", .collection), CommandField("index", .object),
-                    CommandField("validator", .object), CommandField("validationLevel", .string),
-                    CommandField("validationAction", .string), CommandField("viewOn", .string),
-                    CommandField("pipeline", .array), CommandField("expireAfterSeconds"),
-                    CommandField("timeseries", .object), CommandField("changeStreamPreAndPostImages", .object),
-                    CommandField("cappedSize", .number), CommandField("cappedMax", .number),
-                    CommandField("dryRun", .flag),
-                ],
+                    DeclaredField("collMod", .collection), DeclaredField("index", .record(IndexChange.fields)),
+                    DeclaredField("viewOn", .string), DeclaredField("pipeline", .array),
+                    DeclaredField("expireAfterSeconds"), DeclaredField("timeseries", .object), .images,
+                    DeclaredField("cappedSize", CollectionOptions.cappedBytes),
+                    DeclaredField("cappedMax", CollectionOptions.cappedCount), DeclaredField("dryRun", .flag),
+                ] + DeclaredField.validation,
                 help: "changes a collection's validator, or what one of its indexes does", effect: .administers,
                 access: .modifying, traits: [.stable])
         ) { (router, command) throws(QueryError) in try await router.definitions.collMod(command) },
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("listCollections"), CommandField("filter", .object), CommandField("nameOnly", .flag),
-                    CommandField("authorizedCollections", .flag), CommandField("cursor", .object),
+                    DeclaredField("listCollections"), DeclaredField("filter", .object),
+                    DeclaredField("nameOnly", .flag),
+                    DeclaredField("authorizedCollections", .bool), .cursor,
                 ],
                 help: "lists the collections of a database", effect: .reads, access: .listingCollections,
                 traits: [.stable], timeLimit: .none)
@@ -70,22 +71,25 @@ extension RoutedCommand {
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("listDatabases"), CommandField("filter", .object), CommandField("nameOnly", .flag),
-                    CommandField("authorizedDatabases", .flag),
+                    DeclaredField("listDatabases"), DeclaredField("filter", .object), DeclaredField("nameOnly", .flag),
+                    DeclaredField("authorizedDatabases", .bool),
                 ],
                 aliases: ["listdatabases"], help: "lists the databases", effect: .reads,
                 access: .listingDatabases, traits: [.stable], timeLimit: .none)
         ) { (router, command) throws(QueryError) in try await router.listings.listDatabases(command) },
         RoutedCommand(
             CommandSpecification(
-                [CommandField("convertToCapped", .collection), CommandField("size", .number)],
+                [
+                    DeclaredField("convertToCapped", .collection),
+                    DeclaredField("size", CollectionOptions.cappedBytes, isRequired: true),
+                ],
                 help: "makes a collection capped", effect: .administers, access: .collection([.convertToCapped]))
         ) { (router, command) throws(QueryError) in try await router.copier.convertToCapped(command) },
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("cloneCollectionAsCapped", .collection), CommandField("toCollection", .string),
-                    CommandField("size", .number),
+                    DeclaredField("cloneCollectionAsCapped", .collection), DeclaredField("toCollection", .string),
+                    DeclaredField("size", CollectionOptions.cappedBytes, isRequired: true),
                 ],
                 help: "copies a collection into a capped one", effect: .administers,
                 access: .cloning)
@@ -93,17 +97,17 @@ extension RoutedCommand {
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("shardCollection", .string), CommandField("key", .object),
-                    CommandField("unique", .flag), CommandField("numInitialChunks", .number),
-                    CommandField("collation", .object), CommandField("presplitHashedZones", .flag),
-                    CommandField("timeseries", .object),
+                    DeclaredField("shardCollection", .string), DeclaredField("key", .object),
+                    DeclaredField("unique", .flag), DeclaredField("numInitialChunks", .number),
+                    DeclaredField("collation", .object), DeclaredField("presplitHashedZones", .flag),
+                    DeclaredField("timeseries", .object),
                 ],
                 aliases: ["shardcollection"], help: "spreads a collection over all groups", effect: .administers,
                 access: .fullName([.enableSharding]), traits: [.adminOnly])
         ) { (router, command) throws(QueryError) in try await router.copier.shardCollection(command) },
         RoutedCommand(
             CommandSpecification(
-                [CommandField("enableSharding", .string), CommandField("primaryShard", .string)],
+                [DeclaredField("enableSharding", .string), DeclaredField("primaryShard", .string)],
                 aliases: ["enablesharding"], help: "has nothing to do: collections of any database can be spread",
                 effect: .administers, access: .enablingSharding, traits: [.adminOnly])
         ) { (router, command) throws(QueryError) in try router.copier.enableSharding(command) },

@@ -15,16 +15,13 @@ struct CollectionOptions {
         for element in body {
             let name = element.name.string
             switch name {
-            case "validator", "comment", "placement": options.append(element: element)
-            case "validationLevel", "validationAction":
-                try CollectionOptions.checkValidation(name, element.value)
-                options.append(element: element)
+            case "validator", "validationLevel", "validationAction", "placement": options.append(element: element)
             case "collation":
                 guard let given = try body.nested("collation"), let collation = try Collation.parse(given) else {
                     continue
                 }
                 options.append("collation", .document(collation.document))
-            case "capped", "size", "max": continue
+            case "capped", "size", "max", "comment": continue
             case "timeseries":
                 throw QueryError(
                     .commandNotSupported, "time-series collections are not supported by this version of Cairn")
@@ -40,7 +37,7 @@ struct CollectionOptions {
             case "pipeline":
                 throw QueryError(.invalidOptions, "'pipeline' requires 'viewOn' to also be specified")
             case "changeStreamPreAndPostImages":
-                if try CollectionOptions.keepsImages(element.value) {
+                if CollectionOptions.keepsImages(element.value) {
                     options.append(name, ["enabled": true] as Document)
                 }
             case "clusteredIndex": options.append(name, .document(try CollectionOptions.clusteredIndex(element.value)))
@@ -71,14 +68,12 @@ struct CollectionOptions {
         // Only one group can keep `_id`s unique under a collation.
         case nil: placement = limits == nil && document["collation"] == nil ? .spread : .single
         case "single": placement = .single
-        case "spread":
+        default:
             guard limits == nil, document["collation"] == nil else {
                 let kind = limits == nil ? "collection with a collation" : "capped collection"
                 throw QueryError(.invalidOptions, "a \(kind) lives in one group: 'placement' cannot be 'spread'")
             }
             placement = .spread
-        case let other?:
-            throw QueryError(.badValue, "placement must be 'spread' or 'single', not '\(other)'")
         }
     }
 
@@ -115,45 +110,19 @@ struct CollectionOptions {
         guard let bytes else {
             throw QueryError(.invalidOptions, "the 'size' field is required when 'capped' is true")
         }
-        return CappedLimits(bytes: try check(size: bytes, "size"), documents: try check(max: documents, "max"))
+        return CappedLimits(bytes: bytes, documents: documents.flatMap { $0 > 0 ? $0 : nil })
     }
 
-    /// - Returns: the size of a capped collection, if it can be one.
-    static func check(size: Int64, _ name: String) throws(QueryError) -> Int64 {
-        guard size >= 1 else {
-            throw QueryError(ErrorCode(51024), "BSON field '\(name)' value must be >= 1, actual value '\(size)'")
-        }
-        guard size <= 1 << 50 else {
-            throw QueryError(
-                ErrorCode(51024), "BSON field '\(name)' value must be <= \(1 << 50), actual value '\(size)'")
-        }
-        return size
-    }
+    static let cappedBytes = DeclaredField.Kind.count(1...1 << 50)
+    /// 0 and less stand for any number of documents.
+    static let cappedCount = DeclaredField.Kind.count(.min...Int64(Int32.max))
+    /// Dumps have these for the index on `_id`.
+    static let idIndexFields = [
+        DeclaredField("key", .record([DeclaredField("_id", .count(1...1), isRequired: true)]), isRequired: true),
+        DeclaredField("name", .string, isRequired: true), DeclaredField("v", .number), DeclaredField("ns", .string),
+        DeclaredField("collation", .object),
+    ]
 
-    /// - Returns: how many documents a capped collection may have; nil for any number, which 0 and less stand for.
-    static func check(max: Int64?, _ name: String) throws(QueryError) -> Int64? {
-        guard let max, max > 0 else { return nil }
-        guard max < 1 << 31 else {
-            throw QueryError(.badValue, "max in a capped collection has to be < 2^31 or not set")
-        }
-        return max
-    }
-
-    static func checkValidation(_ name: String, _ value: Value) throws(QueryError) {
-        let known = name == "validationLevel" ? ["off", "strict", "moderate"] : ["error", "warn"]
-        guard let text = value.stringValue else { throw .wrongType("create.\(name)", value, "string") }
-        guard known.contains(text) else {
-            throw QueryError(.badValue, "Enumeration value '\(text)' for field 'create.\(name)' is not a valid value.")
-        }
-    }
-}
-
-extension CollectionOptions {
     /// Reads `changeStreamPreAndPostImages`.
-    static func keepsImages(_ value: Value) throws(QueryError) -> Bool {
-        guard let isEnabled = value.asDocument?["enabled"]?.asBool else {
-            throw QueryError(.missingRequiredField, "changeStreamPreAndPostImages needs {enabled: true or false}")
-        }
-        return isEnabled
-    }
+    static func keepsImages(_ value: Value) -> Bool { value.asDocument?["enabled"] == true }
 }

@@ -28,7 +28,8 @@ struct Definitions: CatalogClient {
         while true {
             if let existing = try await catalog.lookUp(namespace, fresh: true, command.context) {
                 // The same again is no error, as in MongoDB 7, except in a transaction.
-                guard existing.options == options.document, command.context.transaction == nil else {
+                guard existing.options.removing("comment") == options.document, command.context.transaction == nil
+                else {
                     throw QueryError(.namespaceExists, "Collection \(namespace) already exists.")
                 }
                 return Reply.done

@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnSecurity
 
@@ -7,8 +8,8 @@ extension RoutedCommand {
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("createIndexes", .collection), CommandField("indexes", .array),
-                    CommandField("commitQuorum"), CommandField("ignoreUnknownIndexOptions", .flag),
+                    DeclaredField("createIndexes", .collection), DeclaredField("indexes", .array),
+                    DeclaredField("commitQuorum"), DeclaredField("ignoreUnknownIndexOptions", .flag),
                 ],
                 help: "creates indexes", effect: .administers, access: .collection([.createIndex]),
                 traits: [.stable, .transactional])
@@ -16,31 +17,31 @@ extension RoutedCommand {
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("listIndexes", .collection), CommandField("cursor", .object),
-                    CommandField("includeBuildUUIDs", .flag), CommandField("includeIndexBuildInfo", .flag),
+                    DeclaredField("listIndexes", .collection), .cursor,
+                    DeclaredField("includeBuildUUIDs", .flag), DeclaredField("includeIndexBuildInfo", .flag),
                 ],
                 help: "lists the indexes of a collection", effect: .reads, access: .collection([.listIndexes]),
                 traits: [.stable])
         ) { (router, command) throws(QueryError) in try await router.listings.listIndexes(command) },
         RoutedCommand(
             CommandSpecification(
-                [CommandField("dropIndexes", .collection), CommandField("index")],
+                [DeclaredField("dropIndexes", .collection), DeclaredField("index")],
                 aliases: ["deleteIndexes"], help: "drops indexes", effect: .administers,
                 access: .collection([.dropIndex]), traits: [.stable])
         ) { (router, command) throws(QueryError) in try await router.indexes.dropIndexes(command) },
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("planCacheClear", .string), CommandField("query", .object),
-                    CommandField("sort", .object), CommandField("projection", .object),
-                    CommandField("collation", .object),
+                    DeclaredField("planCacheClear", .collection), DeclaredField("query", .object),
+                    DeclaredField("sort", .object), DeclaredField("projection", .object),
+                    DeclaredField("collation", .object),
                 ],
                 help: "forgets which indexes served a collection's queries best", effect: .administers,
                 access: .collection([.planCacheWrite]))
         ) { (router, command) throws(QueryError) in try await router.reports.clearPlanCaches(command) },
         RoutedCommand(
             CommandSpecification(
-                [CommandField("planCacheListFilters", .string)],
+                [DeclaredField("planCacheListFilters", .collection)],
                 help: "lists index filters, of which there are none", effect: .reads,
                 access: .collection([.planCacheIndexFilter]))
         ) { (router, command) throws(QueryError) in try router.reports.planFilters(command) },

@@ -65,7 +65,6 @@ struct FindShape {
         projection = try query.parsedProjection(in: environment)
         if let projection, projection.positionalPath != nil {
             let filter = try Filter(parsing: query.filter, context: environment)
-            try projection.check(with: filter)
             self.filter = filter
         }
         returnsKey = query.returnsKey

@@ -32,7 +32,6 @@ final class Pipelines: CatalogClient {
         let (stages, environment) = (merge ?? arguments.stages, queryContext(arguments, collation))
         return try await work.offloadIfLong(reading: stages.byteCount, context) { () throws(QueryError) in
             let pipeline = try Pipeline(parsing: stages, context: environment, allowsInternal: merge != nil)
-            try pipeline.checkCollation()
             for name in pipeline.foreignCollections { try Namespace.checkLength(name.utf8.count) }
             return pipeline
         }

@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnSecurity
 
@@ -9,17 +10,19 @@ extension RoutedCommand {
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("find", .collection), CommandField("filter", .object),
-                    CommandField("projection", .object), CommandField("sort", .object), CommandField("hint"),
-                    CommandField("collation", .object), CommandField("skip", .number), CommandField("limit", .number),
-                    CommandField("batchSize", .number), CommandField("singleBatch", .flag),
-                    CommandField("let", .object), CommandField("allowDiskUse", .flag),
-                    CommandField("allowPartialResults", .flag), CommandField("max", .object, isStable: false),
-                    CommandField("min", .object, isStable: false), CommandField("returnKey", .flag, isStable: false),
-                    CommandField("showRecordId", .flag, isStable: false),
-                    CommandField("tailable", .flag, isStable: false), CommandField("awaitData", .flag, isStable: false),
-                    CommandField("oplogReplay", .flag, isStable: false),
-                    CommandField("noCursorTimeout", .flag, isStable: false),
+                    DeclaredField("find", .collection), DeclaredField("filter", .object),
+                    DeclaredField("projection", .object), DeclaredField("sort", .order), DeclaredField("hint", .hint),
+                    DeclaredField("collation", .object), DeclaredField("skip", .number),
+                    DeclaredField("limit", .number),
+                    DeclaredField("batchSize", .number), DeclaredField("singleBatch", .bool),
+                    DeclaredField("let", .object), DeclaredField("allowDiskUse", .bool),
+                    DeclaredField("allowPartialResults", .bool), DeclaredField("max", .object, isStable: false),
+                    DeclaredField("min", .object, isStable: false), DeclaredField("returnKey", .bool, isStable: false),
+                    DeclaredField("showRecordId", .bool, isStable: false),
+                    DeclaredField("tailable", .bool, isStable: false),
+                    DeclaredField("awaitData", .bool, isStable: false),
+                    DeclaredField("oplogReplay", .bool, isStable: false),
+                    DeclaredField("noCursorTimeout", .bool, isStable: false),
                 ],
                 help: "finds documents", effect: .reads, access: .collection([.find]),
                 traits: [.stable, .transactional, .readsViews, .planned], timeLimit: .none, kind: .query, tally: .cursor
@@ -28,21 +31,22 @@ extension RoutedCommand {
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("aggregate"), CommandField("pipeline", .array), CommandField("explain", .flag),
-                    CommandField("allowDiskUse", .flag), CommandField("cursor", .object), CommandField("hint"),
-                    CommandField("collation", .object), CommandField("let", .object),
-                    CommandField("bypassDocumentValidation", .flag), CommandField("allowPartialResults", .flag),
+                    DeclaredField("aggregate"), DeclaredField("pipeline", .array), DeclaredField("explain", .bool),
+                    DeclaredField("allowDiskUse", .bool), .cursor, DeclaredField("hint", .hint),
+                    DeclaredField("collation", .object), DeclaredField("let", .object),
+                    DeclaredField("bypassDocumentValidation", .flag), DeclaredField("allowPartialResults", .bool),
                 ],
                 help: "runs a pipeline", effect: .reads, access: .aggregating,
-                traits: [.stable, .transactional, .readsViews, .planned], timeLimit: .none, tally: .cursor),
+                traits: [.stable, .transactional, .readsViews, .planned, .mayWrite], timeLimit: .none, tally: .cursor),
             fastPath: .aggregate
         ) { (router, command) throws(QueryError) in try await router.aggregation.aggregate(command) },
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("count", .collection), CommandField("query", .object), CommandField("limit", .number),
-                    CommandField("skip", .number), CommandField("hint"), CommandField("collation", .object),
-                    CommandField("fields", .object),
+                    DeclaredField("count", .collection), DeclaredField("query", .object),
+                    DeclaredField("limit", .number),
+                    DeclaredField("skip", .number), DeclaredField("hint", .hint), DeclaredField("collation", .object),
+                    DeclaredField("fields"),
                 ],
                 help: "counts documents", effect: .reads, access: .collection([.find]),
                 traits: [.stable, .readsViews, .planned], timeLimit: .none)
@@ -50,23 +54,27 @@ extension RoutedCommand {
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("distinct", .collection), CommandField("key", .string), CommandField("query", .object),
-                    CommandField("collation", .object), CommandField("hint"),
+                    DeclaredField("distinct", .collection), DeclaredField("key", .string),
+                    DeclaredField("query", .object),
+                    DeclaredField("collation", .object), DeclaredField("hint", .hint),
                 ],
                 help: "lists the distinct values of a field", effect: .reads, access: .collection([.find]),
                 traits: [.transactional, .readsViews, .planned], timeLimit: .none)
         ) { (router, command) throws(QueryError) in try await router.reads.distinct(command) },
         RoutedCommand(
             CommandSpecification(
-                [CommandField("explain", .object), CommandField("verbosity", .string)],
+                [
+                    DeclaredField("explain", .object),
+                    DeclaredField("verbosity", .word(["queryPlanner", "executionStats", "allPlansExecution"])),
+                ],
                 help: "says how a command would be carried out", effect: .reads, access: .explaining,
                 traits: [.stable, .readsViews], timeLimit: .none, subject: .innerCommand)
         ) { (router, command) throws(QueryError) in try await router.aggregation.explainer.explain(command) },
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("getMore", .long), CommandField("collection", .string),
-                    CommandField("batchSize", .number),
+                    DeclaredField("getMore", .long), DeclaredField("collection", .string),
+                    DeclaredField("batchSize", .number),
                 ],
                 help: "returns a cursor's next batch", effect: .reads, access: .anyUser,
                 traits: [.stable, .transactional], timeLimit: .awaitsData, kind: .getmore, tally: .cursor,
@@ -74,7 +82,7 @@ extension RoutedCommand {
         ) { (router, command) throws(QueryError) in try await router.cursors.getMore(command) },
         RoutedCommand(
             CommandSpecification(
-                [CommandField("killCursors", .collection), CommandField("cursors", .array)],
+                [DeclaredField("killCursors", .collection), DeclaredField("cursors", .list(.long))],
                 help: "closes cursors", effect: .administers, access: .anyUser, traits: [.stable, .transactional])
         ) { (router, command) throws(QueryError) in try await router.cursors.killCursors(command) },
     ]

@@ -101,16 +101,7 @@ struct VirtualCollections: CatalogClient {
             return layout.nodes.filter { $0.state != .lost && !$0.isAwaited }.map { node in
                 ["_id": .text(node.clientAddress), "ping": now, "waiting": true, "mongoVersion": "8.0.0"]
             }
-        case "shards":
-            return layout.groups.filter { $0.id != .meta }.map { group in
-                let hosts = group.voters.compactMap { layout.node($0)?.clientAddress }.joined(separator: ",")
-                let name = "g\(group.id.rawValue)"
-                return [
-                    "_id": .text(name), "host": .text("\(name)/\(hosts)"),
-                    "state": .int32(1),
-                    "topologyTime": .timestamp(Timestamp(rawValue: layout.version)),
-                ]
-            }
+        case "shards": return layout.shardDocuments
         case "collections":
             return await clock.compactMapYielding(try await clientsEntries(context)) { entry -> Document in
                 let descriptor = entry.descriptor
@@ -166,5 +157,20 @@ struct VirtualCollections: CatalogClient {
             documents.append(options.prepending("_id", .text(entry.descriptor.namespace)))
         }
         return documents.sorted { Value.compare($0["_id"]!, $1["_id"]!) < 0 }
+    }
+}
+
+extension ClusterLayout {
+    /// The data groups as `config.shards` and `listShards` have them.
+    package var shardDocuments: [Document] {
+        groups.filter { $0.id != .meta }.map { group in
+            let hosts = group.voters.compactMap { node($0)?.clientAddress }.joined(separator: ",")
+            let name = "g\(group.id.rawValue)"
+            return [
+                "_id": .text(name), "host": .text("\(name)/\(hosts)"),
+                "state": .int32(1),
+                "topologyTime": .timestamp(Timestamp(rawValue: version)),
+            ]
+        }
     }
 }

@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnSecurity
 
@@ -7,23 +8,23 @@ extension RoutedCommand {
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("collStats", .collection), CommandField("scale", .number),
-                    CommandField("verbose", .flag),
+                    DeclaredField("collStats", .collection), DeclaredField("scale", .number),
+                    DeclaredField("verbose", .flag),
                 ],
                 aliases: ["collstats"], help: "statistics of a collection", effect: .reads,
                 access: .collection([.collStats]), timeLimit: .none)
         ) { (router, command) throws(QueryError) in try await router.reports.collectionStatistics(command) },
         RoutedCommand(
             CommandSpecification(
-                [CommandField("dbStats"), CommandField("scale", .number), CommandField("freeStorage", .number)],
+                [DeclaredField("dbStats"), DeclaredField("scale", .number), DeclaredField("freeStorage", .flag)],
                 aliases: ["dbstats"], help: "statistics of a database", effect: .reads, access: .database([.dbStats]),
                 timeLimit: .none)
         ) { (router, command) throws(QueryError) in try await router.reports.databaseStatistics(command) },
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("dataSize", .string), CommandField("keyPattern", .object),
-                    CommandField("min", .object), CommandField("max", .object), CommandField("estimate", .flag),
+                    DeclaredField("dataSize", .string), DeclaredField("keyPattern", .object),
+                    DeclaredField("min", .object), DeclaredField("max", .object), DeclaredField("estimate", .flag),
                 ],
                 aliases: ["datasize"], help: "the size of a collection's documents, or of those between two keys",
                 effect: .reads, access: .fullName([.find]), timeLimit: .none)
@@ -31,10 +32,11 @@ extension RoutedCommand {
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("validate", .collection), CommandField("full", .flag),
-                    CommandField("background", .flag), CommandField("repair", .flag), CommandField("metadata", .flag),
-                    CommandField("fixMultikey", .flag), CommandField("checkBSONConformance", .flag),
-                    CommandField("enforceFastCount", .flag), CommandField("scandata", .flag),
+                    DeclaredField("validate", .collection), DeclaredField("full", .flag),
+                    DeclaredField("background", .flag), DeclaredField("repair", .flag),
+                    DeclaredField("metadata", .flag),
+                    DeclaredField("fixMultikey", .flag), DeclaredField("checkBSONConformance", .flag),
+                    DeclaredField("enforceFastCount", .flag), DeclaredField("scandata", .flag),
                 ],
                 help: "compares a collection's indexes with its documents", effect: .reads,
                 access: .collection([.validate]), timeLimit: .none)

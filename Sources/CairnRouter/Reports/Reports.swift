@@ -73,7 +73,12 @@ package final class Reports: CatalogClient {
             for use in IndexUsesReply(body).uses { followers[shard, default: [:]][use.name, default: 0] += use.count }
         }
         for (shard, host, body) in try await statistics(of: descriptor, about: .indexUses, context) {
-            for use in IndexUsesReply(body).uses {
+            var uses = IndexUsesReply(body).uses.map {
+                (name: $0.name, count: $0.count, since: $0.sinceMilliseconds, isReady: $0.isReady)
+            }
+            // A group hears of a collection with its first document.
+            if uses.isEmpty { uses = specifications.keys.map { ($0, 0, clock.wallMilliseconds, true) } }
+            for use in uses {
                 let name = use.name
                 guard let specification = specifications[name] else { continue }
                 var document: Document = [
@@ -81,7 +86,7 @@ package final class Reports: CatalogClient {
                     "host": host,
                     "accesses": [
                         "ops": .int64(use.count + (followers[shard]?[name] ?? 0)),
-                        "since": .date(milliseconds: use.sinceMilliseconds),
+                        "since": .date(milliseconds: use.since),
                     ],
                     "shard": shard, "spec": .document(specification),
                 ]

@@ -80,6 +80,13 @@ private struct ValidationSummary {
         return errors
     }
 
+    /// One for each index that has any, where MongoDB has one for each entry.
+    private static func entries(_ counts: [(name: String, count: Int64)]) -> Value {
+        .array(
+            BSONArray(
+                counts.filter { $0.count > 0 }.map { ["indexName": .text($0.name), "count": Reply.number($0.count)] }))
+    }
+
     func reply(for namespace: Namespace) -> Document {
         let errors = errors
         let byID: (String, Int64, Bool) = (
@@ -93,8 +100,8 @@ private struct ValidationSummary {
             "nrecords": Reply.number(records), "nIndexes": .int32(Int32(all.count)),
             "keysPerIndex": .document(Document(byIndex: all.map { ($0.0, Reply.number($0.1)) })),
             "indexDetails": .document(Document(byIndex: all.map { ($0.0, .document(["valid": .bool($0.2)])) })),
-            "missingIndexEntries": Reply.number(indexes.reduce(0) { $0 + $1.missing }),
-            "extraIndexEntries": Reply.number(indexes.reduce(0) { $0 + $1.extra }),
+            "missingIndexEntries": Self.entries(indexes.map { ($0.name, $0.missing) }),
+            "extraIndexEntries": Self.entries(indexes.map { ($0.name, $0.extra) }),
             "valid": .bool(errors.isEmpty), "repaired": false, "warnings": [], "errors": .array(BSONArray(errors)),
             "ok": 1.0,
         ]

@@ -93,7 +93,7 @@ final class Change: Sendable {
     private static func begin(_ type: String, _ token: ResumeToken) -> DocumentBuilder {
         let version = token.position.version
         var builder = DocumentBuilder(capacity: 384)
-        builder.append("_id", token.document)
+        builder.append("_id", token.document())
         builder.append("operationType", type)
         builder.append("clusterTime", .timestamp(Timestamp(version)))
         builder.append("wallTime", .date(milliseconds: Int64(VersionClock.milliseconds(of: version))))

@@ -55,14 +55,16 @@ final class ChangeStream: CatalogClient {
     /// Whether the stream waits for its audience's next change.
     var isWaiting: Bool { waiter != nil && feed == nil }
 
+    private var place: ResumeToken { events.isEmpty ? read : given }
+
     /// From where the client can go on: `postBatchResumeToken`.
-    var token: ResumeToken { events.isEmpty ? read : given }
+    var token: Document { place.document(withTime: maker.hasTimesInTokens) }
 
     /// By how much the stream's position is older than the newest change that the router knows.
     var lagMilliseconds: UInt64 {
         let newest = isBehind ? hub.position : audience.changes.last?.position ?? read.position
         let (own, other) = (
-            VersionClock.milliseconds(of: token.position.version), VersionClock.milliseconds(of: newest.version)
+            VersionClock.milliseconds(of: place.position.version), VersionClock.milliseconds(of: newest.version)
         )
         return other - min(own, other)
     }

@@ -1,3 +1,4 @@
+import CairnProtocol
 import CairnBSON
 import CairnQuery
 
@@ -16,13 +17,15 @@ struct EventMaker: Sendable {
 
     let options: StreamOptions
     let pipeline: Pipeline
+    /// False while a stream may be resumed on a node that cannot read those.
+    let hasTimesInTokens: Bool
     /// What the pipeline begins with.
     private let filter: Filter
     /// Whether that may depend on a document that has to be looked up.
     private let filtersDocuments: Bool
 
-    init(_ options: StreamOptions, _ pipeline: Pipeline) throws(QueryError) {
-        (self.options, self.pipeline) = (options, pipeline)
+    init(_ options: StreamOptions, _ pipeline: Pipeline, level: Level) throws(QueryError) {
+        (self.options, self.pipeline, hasTimesInTokens) = (options, pipeline, level >= .safeguards)
         let leading = try pipeline.leading().filter
         // An expression may draw lots, so it is asked once.
         filter = leading.hasExpression ? .all : leading
@@ -86,6 +89,7 @@ struct EventMaker: Sendable {
     private func pass(_ event: Document, _ token: ResumeToken, through executor: PipelineExecutor?)
         throws(QueryError) -> [(token: ResumeToken, document: Document)]
     {
+        let event = hasTimesInTokens ? event : event.replacing("_id", with: .document(token.document(withTime: false)))
         var result = event
         if let executor {
             executor.feed(event)
@@ -102,18 +106,18 @@ struct EventMaker: Sendable {
             // No error after which drivers resume: they would meet the same event for ever.
             throw Self.tooLarge(result, "leave fields out with $project, or end with $changeStreamSplitLargeEvent")
         }
-        return try Self.split(result, token)
+        return try split(result, token)
     }
 
     /// By top-level fields, in as few fragments as their order allows.
-    private static func split(_ event: Document, _ token: ResumeToken) throws(QueryError)
+    private func split(_ event: Document, _ token: ResumeToken) throws(QueryError)
         -> [(token: ResumeToken, document: Document)]
     {
         let room = Pipeline.answerBytesMax - 1_024
         var fragments: [[Document.Element]] = [[]]
         var bytes = 0
         for field in event where field.name != "_id" {
-            guard field.bytes.count <= room else { throw tooLarge(event, "its \(field.name) alone is") }
+            guard field.bytes.count <= room else { throw Self.tooLarge(event, "its \(field.name) alone is") }
             if bytes + field.bytes.count > room { (fragments, bytes) = (fragments + [[]], 0) }
             fragments[fragments.count - 1].append(field)
             bytes += field.bytes.count
@@ -121,7 +125,7 @@ struct EventMaker: Sendable {
         return fragments.enumerated().map { index, fields in
             let part = index + 1 == fragments.count ? token : ResumeToken(token.position, UInt16(index + 1))
             var builder = DocumentBuilder()
-            builder.append("_id", part.document)
+            builder.append("_id", part.document(withTime: hasTimesInTokens))
             let numbers: Document = ["fragment": .int32(Int32(index + 1)), "of": .int32(Int32(fragments.count))]
             builder.append("splitEvent", numbers)
             for field in fields { builder.append(element: field) }

@@ -2,7 +2,10 @@ import CairnBSON
 import CairnBase
 import CairnProtocol
 
-/// How far a stream has come: `{_data: hex(1 ‖ position ‖ part u16)}`. The texts sort as the places do.
+/// How far a stream has come: `{_data: hex(0x82 ‖ seconds u32 ‖ increment u32 ‖ 1 ‖ position ‖ part u16)}`. The texts sort
+/// as the places do.
+///
+/// The time in front is as in MongoDB's tokens, from which connectors read it. Level 6 knows tokens only without it.
 ///
 /// One change may become several events: the fragments of a large one, and the `invalidate` after a drop.
 struct ResumeToken: Comparable, Sendable {
@@ -17,6 +20,7 @@ struct ResumeToken: Comparable, Sendable {
     static let past = UInt16.max
 
     private static let format: UInt8 = 1
+    private static let timeMark: UInt8 = 0x82
     private static let digits = Array("0123456789ABCDEF".utf8)
 
     init(_ position: ChangePosition, _ part: UInt16 = past) { (self.position, self.part) = (position, part) }
@@ -35,7 +39,8 @@ struct ResumeToken: Comparable, Sendable {
         guard nibbles.count == text.utf8.count, nibbles.count.isMultiple(of: 2) else {
             throw QueryError(.failedToParse, "resume token string was not a valid hex string")
         }
-        let bytes = stride(from: 0, to: nibbles.count, by: 2).map { UInt8(nibbles[$0] << 4 | nibbles[$0 + 1]) }
+        let all = stride(from: 0, to: nibbles.count, by: 2).map { UInt8(nibbles[$0] << 4 | nibbles[$0 + 1]) }
+        let bytes = all.dropFirst(all.first == Self.timeMark ? 9 : 0)
         guard bytes.first == Self.format, let position = ChangePosition(bytes: bytes.dropFirst().dropLast(2)) else {
             throw QueryError(
                 .changeStreamFatalError, "the resume token is not one of Cairn's: watch from now, or from a time")
@@ -43,10 +48,12 @@ struct ResumeToken: Comparable, Sendable {
         self.init(position, bytes.suffix(2).reduce(0) { $0 << 8 | UInt16($1) })
     }
 
-    var document: Document {
+    func document(withTime: Bool = true) -> Document {
         var text: [UInt8] = []
-        text.reserveCapacity(96)
-        for byte in [Self.format] + position.bytes + [UInt8(part >> 8), UInt8(truncatingIfNeeded: part)] {
+        text.reserveCapacity(112)
+        let time = Timestamp(position.version).rawValue
+        let head = withTime ? [Self.timeMark] + (0..<8).map { UInt8(truncatingIfNeeded: time >> (56 - 8 * $0)) } : []
+        for byte in head + [Self.format] + position.bytes + [UInt8(part >> 8), UInt8(truncatingIfNeeded: part)] {
             text.append(Self.digits[Int(byte >> 4)])
             text.append(Self.digits[Int(byte & 15)])
         }

@@ -32,8 +32,9 @@ package final class Streams: CatalogClient {
         var rest = arguments
         rest.stages = options.stages
         let pipeline = try await pipelines.parse(rest, collation, context)
-        let maker = try await work.offloadIfLong(reading: rest.stages.byteCount, context) { () throws(QueryError) in
-            try EventMaker(options, pipeline)
+        let maker = try await work.offloadIfLong(reading: rest.stages.byteCount, context) {
+            [level = caller.level] () throws(QueryError) in
+            try EventMaker(options, pipeline, level: level)
         }
         try await caller.require(.aboveFirst, for: "change streams")
         let (audience, start) = try await join(options, for: context)
@@ -42,7 +43,7 @@ package final class Streams: CatalogClient {
         let stream = ChangeStream(id: cursor.id, hub, pipelines, maker: maker, audience: audience, after: start)
         cursor.changes = stream
         return Reply.cursor(
-            id: cursor.id, namespace: cursor.namespace, batch: [], isFirst: true, token: stream.token.document)
+            id: cursor.id, namespace: cursor.namespace, batch: [], isFirst: true, token: stream.token)
     }
 
     /// Sees to it that all changes in a stream's scope can be read from where it begins.

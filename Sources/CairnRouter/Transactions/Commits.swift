@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnBase
 import CairnDefects
@@ -220,7 +221,7 @@ extension RoutedCommand {
     private static func ending(_ name: String, _ help: String) -> RoutedCommand {
         RoutedCommand(
             CommandSpecification(
-                [CommandField(name), CommandField("recoveryToken", .object)], help: help, effect: .writes,
+                [DeclaredField(name), DeclaredField("recoveryToken", .object)], help: help, effect: .writes,
                 access: .anyUser, traits: [.stable, .adminOnly, .transactional])
         ) { (_, _) throws(QueryError) in
             // Within one, `Commits.end` carries it out.

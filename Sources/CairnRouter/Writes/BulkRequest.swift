@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnProtocol
+import CairnQuery
 
 /// One operation of a `bulkWrite`, as `insert`, `update` or `delete` takes it.
 struct BulkOperation: Hashable {
@@ -16,48 +17,39 @@ struct BulkOperation: Hashable {
     let statement: Document
     let isMulti: Bool
 
-    /// The fields of an operation, and what a statement calls them.
-    private static let fields: [Kind: [String: String]] = [
-        .insert: ["document": "document"],
-        .update: [
-            "filter": "q", "updateMods": "u", "multi": "multi", "upsert": "upsert", "upsertSupplied": "upsertSupplied",
-            "arrayFilters": "arrayFilters", "hint": "hint", "constants": "c", "collation": "collation", "sort": "sort",
-        ],
-        .delete: ["filter": "q", "multi": "multi", "hint": "hint", "collation": "collation"],
+    private static let target = DeclaredField.Kind.count(0 ... .max)
+    private static let search = [
+        DeclaredField("filter", .object, isRequired: true), DeclaredField("multi", .bool), DeclaredField("hint", .hint),
+        DeclaredField("collation", .object),
     ]
+    private static let fields: [Kind: [DeclaredField]] = [
+        .insert: [
+            DeclaredField("insert", target, isRequired: true), DeclaredField("document", .object, isRequired: true),
+        ],
+        .update: [DeclaredField("update", target, isRequired: true)] + search + [
+            DeclaredField("updateMods", isRequired: true), DeclaredField("upsert", .bool),
+            DeclaredField("upsertSupplied", .bool), DeclaredField("arrayFilters", .list(.object)),
+            DeclaredField("constants", .object), DeclaredField("sort", .order),
+        ],
+        .delete: [DeclaredField("delete", target, isRequired: true)] + search,
+    ]
+    /// What a statement calls the fields of an operation, where that is another name.
+    private static let statementNames: [BSONString: BSONString] = ["filter": "q", "updateMods": "u", "constants": "c"]
 
     init(_ document: Document, index: Int) throws(QueryError) {
         guard let first = document.first, let kind = Kind(rawValue: first.name.string) else {
             throw QueryError(.badValue, "BulkWrite ops entry \(index) must begin with 'insert', 'update' or 'delete'")
         }
-        guard let namespace = first.value.asInt64Exactly.flatMap({ Int(exactly: $0) }), namespace >= 0 else {
-            throw QueryError(
-                .typeMismatch, "BSON field 'bulkWrite.\(kind.rawValue)' must be the number of an entry of nsInfo")
-        }
-        self.index = index
-        self.kind = kind
-        self.namespace = namespace
-        var builder = DocumentBuilder()
-        for element in document.dropFirst() {
-            let name = element.name.string
-            guard let field = Self.fields[kind]![name] else {
-                throw QueryError(.unknownField, "BSON field 'bulkWrite.\(kind.rawValue).\(name)' is an unknown field.")
-            }
-            if field != "multi" || kind == .update { builder.append(field, element.value) }
-        }
-        func require(_ names: String...) throws(QueryError) {
-            for name in names where document[name] == nil {
-                throw .missing("bulkWrite.\(kind.rawValue).\(name)")
-            }
-        }
+        let document = try Self.fields[kind, default: []].read(.document(document), as: "bulkWrite.ops")
+        (self.index, self.kind, namespace) = (index, kind, Int(first.value.nearestCount ?? 0))
         isMulti = document.flag("multi") ?? false
+        var builder = DocumentBuilder()
+        for element in document.dropFirst() where kind == .update || kind == .delete && element.name != "multi" {
+            builder.append(Self.statementNames[element.name] ?? element.name, element.value)
+        }
         switch kind {
-        case .insert:
-            try require("document")
-            statement = try document.nested("document") ?? Document()
+        case .insert: statement = try document.nested("document") ?? Document()
         case .update:
-            try require("filter", "updateMods")
-            _ = try document.nested("filter")
             if isMulti, document["sort"] != nil {
                 throw QueryError(.failedToParse, "Cannot specify sort with multi=true")
             }
@@ -66,8 +58,6 @@ struct BulkOperation: Hashable {
             }
             statement = builder.finish()
         case .delete:
-            try require("filter")
-            _ = try document.nested("filter")
             builder.append("limit", .int32(isMulti ? 0 : 1))
             statement = builder.finish()
         }
@@ -82,8 +72,15 @@ struct BulkOperation: Hashable {
 
 /// What a `bulkWrite` asks for.
 struct BulkRequest {
+    static let namespaceFields = [
+        DeclaredField("ns", .string, isRequired: true), DeclaredField("collectionUUID", .uuid),
+        DeclaredField("encryptionInformation", .object),
+    ]
+
     let operations: [BulkOperation]
     let namespaces: [Namespace]
+    /// The UUIDs that collections have to have.
+    private(set) var uuids: [(Namespace, Binary)] = []
     let statementIDs: [Int32]
     let onlyErrors: Bool
     private(set) var write: WriteCommand
@@ -108,6 +105,7 @@ struct BulkRequest {
                 throw QueryError(.badValue, "BulkWrite nsInfo names \(namespace) twice")
             }
             namespaces.append(namespace)
+            if let uuid = information["collectionUUID"]?.asBinary { uuids.append((try command.reach(namespace), uuid)) }
         }
         var operations: [BulkOperation] = []
         operations.reserveCapacity(documents.count)

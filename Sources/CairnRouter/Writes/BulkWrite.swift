@@ -10,6 +10,11 @@ extension Writes {
         let request = try await work.offloadIfMany(command.statementCount, command.context) { () throws(QueryError) in
             try BulkRequest(command)
         }
+        for (namespace, uuid) in request.uuids {
+            let own = try await catalog.collection(namespace, fresh: true, command.context)?.uuid
+            guard own.map({ Binary($0, subtype: .uuid) }) != uuid else { continue }
+            throw QueryError(ErrorCode(361), "Collection UUID does not match that specified for \(namespace)")
+        }
         let variables = try await lets.evaluate(command)
         let writer = BulkWriter(self, request, variables: variables, command.context)
         try await writer.run()

@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnSecurity
 
@@ -7,9 +8,9 @@ extension RoutedCommand {
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("insert", .collection), CommandField("documents", .array),
-                    CommandField("ordered", .flag),
-                ] + CommandField.ofWrites,
+                    DeclaredField("insert", .collection), DeclaredField("documents", .array),
+                    DeclaredField("ordered", .bool),
+                ] + DeclaredField.ofWrites,
                 help: "inserts documents", effect: .writes, access: .inserting,
                 traits: [.stable, .transactional], statementsField: "documents", kind: .insert, tally: .inserted),
             fastPath: .insert
@@ -17,16 +18,18 @@ extension RoutedCommand {
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("update", .collection),
-                    CommandField(
+                    DeclaredField("update", .collection),
+                    DeclaredField(
                         "updates",
-                        .statements([
-                            CommandField("q", .object), CommandField("u"), CommandField("c", .object),
-                            CommandField("arrayFilters", .array), CommandField("multi", .flag),
-                            CommandField("upsert", .flag), CommandField("hint"), CommandField("collation", .object),
-                            CommandField("sort", .object),
-                        ])), CommandField("ordered", .flag), CommandField("let", .object),
-                ] + CommandField.ofWrites,
+                        .list(
+                            .record([
+                                DeclaredField("q", .object), DeclaredField("u"), DeclaredField("c", .object),
+                                DeclaredField("arrayFilters", .array), DeclaredField("multi", .bool),
+                                DeclaredField("upsert", .bool), DeclaredField("hint", .hint),
+                                DeclaredField("collation", .object),
+                                DeclaredField("sort", .order),
+                            ]))), DeclaredField("ordered", .bool), DeclaredField("let", .object),
+                ] + DeclaredField.ofWrites,
                 help: "updates documents", effect: .writes, access: .updating,
                 traits: [.stable, .transactional, .planned], statementsField: "updates", kind: .update, tally: .modified
             ), fastPath: .update
@@ -34,26 +37,28 @@ extension RoutedCommand {
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("delete", .collection),
-                    CommandField(
+                    DeclaredField("delete", .collection),
+                    DeclaredField(
                         "deletes",
-                        .statements([
-                            CommandField("q", .object), CommandField("limit", .number), CommandField("hint"),
-                            CommandField("collation", .object),
-                        ])), CommandField("ordered", .flag), CommandField("let", .object),
-                ] + CommandField.ofWrites,
+                        .list(
+                            .record([
+                                DeclaredField("q", .object), DeclaredField("limit", .number),
+                                DeclaredField("hint", .hint),
+                                DeclaredField("collation", .object),
+                            ]))), DeclaredField("ordered", .bool), DeclaredField("let", .object),
+                ] + DeclaredField.ofWrites,
                 help: "deletes documents", effect: .writes, access: .collection([.remove]),
                 traits: [.stable, .transactional, .planned], statementsField: "deletes", kind: .remove, tally: .deleted)
         ) { (router, command) throws(QueryError) in try await router.writes.change(.delete, command) },
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("findAndModify", .collection), CommandField("query", .object),
-                    CommandField("fields", .object), CommandField("sort", .object), CommandField("hint"),
-                    CommandField("collation", .object), CommandField("update"), CommandField("arrayFilters", .array),
-                    CommandField("remove", .flag), CommandField("new", .flag), CommandField("upsert", .flag),
-                    CommandField("let", .object),
-                ] + CommandField.ofWrites,
+                    DeclaredField("findAndModify", .collection), DeclaredField("query", .object),
+                    DeclaredField("fields", .object), DeclaredField("sort", .order), DeclaredField("hint", .hint),
+                    DeclaredField("collation", .object), DeclaredField("update"), DeclaredField("arrayFilters", .array),
+                    DeclaredField("remove", .flag), DeclaredField("new", .flag), DeclaredField("upsert", .flag),
+                    DeclaredField("let", .object),
+                ] + DeclaredField.ofWrites,
                 aliases: ["findandmodify"], help: "changes one document and returns it", effect: .writes,
                 access: .findingAndModifying, traits: [.stable, .transactional, .planned],
                 tally: .lastErrorObject)
@@ -61,10 +66,11 @@ extension RoutedCommand {
         RoutedCommand(
             CommandSpecification(
                 [
-                    CommandField("bulkWrite"), CommandField("ops", .array), CommandField("nsInfo", .array),
-                    CommandField("ordered", .flag), CommandField("let", .object), CommandField("errorsOnly", .flag),
-                    CommandField("cursor", .object),
-                ] + CommandField.ofWrites,
+                    DeclaredField("bulkWrite"), DeclaredField("ops", .array),
+                    DeclaredField("nsInfo", .list(.record(BulkRequest.namespaceFields))),
+                    DeclaredField("ordered", .bool), DeclaredField("let", .object), DeclaredField("errorsOnly", .bool),
+                    .cursor,
+                ] + DeclaredField.ofWrites,
                 help: "inserts, updates and deletes documents in several collections", effect: .writes,
                 access: .writingInBulk, traits: [.stable, .transactional, .adminOnly],
                 timeLimit: .none, statementsField: "ops", tally: .bulkCounts)

@@ -43,15 +43,17 @@ struct MachineFacts: Sendable {
     }
 
     /// Bytes of memory that the process holds now, or 0 where the system does not say.
-    static func residentBytes() -> UInt64 {
-        guard let file = unsafe fopen("/proc/self/statm", "r") else { return 0 }
+    static func residentBytes() -> UInt64 { processMemory().resident }
+
+    static func processMemory() -> (virtual: UInt64, resident: UInt64) {
+        guard let file = unsafe fopen("/proc/self/statm", "r") else { return (0, 0) }
         defer { unsafe _ = fclose(file) }
         var line = [CChar](repeating: 0, count: 128)
         // Safety: at most the array's length is written, NUL included.
-        guard unsafe fgets(&line, Int32(line.count), file) != nil else { return 0 }
+        guard unsafe fgets(&line, Int32(line.count), file) != nil else { return (0, 0) }
         let words = String(decoding: line.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self).split(
             separator: " ")
-        guard words.count > 1, let pages = UInt64(words[1]) else { return 0 }
-        return pages * UInt64(sysconf(Int32(_SC_PAGESIZE)))
+        let bytes = words.prefix(2).compactMap { UInt64($0) }.map { $0 * UInt64(sysconf(Int32(_SC_PAGESIZE))) }
+        return bytes.count == 2 ? (bytes[0], bytes[1]) : (0, 0)
     }
 }

@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnRouter
 import CairnSecurity
@@ -9,8 +10,8 @@ enum LoginCommands {
             .local(
                 CommandSpecification(
                     [
-                        CommandField("saslStart"), CommandField("mechanism", .string), CommandField("payload"),
-                        CommandField("autoAuthorize"), CommandField("options", .object),
+                        DeclaredField("saslStart"), DeclaredField("mechanism", .string), DeclaredField("payload"),
+                        DeclaredField("autoAuthorize"), DeclaredField("options", .object),
                     ],
                     help: "begins to log in", effect: .reads, access: .anyone, traits: [.stable, .secret, .unprofiled])
             ) { invocation, node in
@@ -20,21 +21,25 @@ enum LoginCommands {
             .local(
                 CommandSpecification(
                     [
-                        CommandField("saslContinue"), CommandField("conversationId", .number), CommandField("payload"),
-                        CommandField("mechanism", .string),
+                        DeclaredField("saslContinue"), DeclaredField("conversationId", .number),
+                        DeclaredField("payload"),
+                        DeclaredField("mechanism", .string),
                     ],
                     help: "goes on logging in", effect: .reads, access: .anyone,
                     traits: [.stable, .secret, .unprofiled]), proceed),
             .local(
                 CommandSpecification(
-                    [CommandField("authenticate"), CommandField("mechanism", .string), CommandField("user", .string)],
+                    [
+                        DeclaredField("authenticate"), DeclaredField("mechanism", .string),
+                        DeclaredField("user", .string),
+                    ],
                     help: "logs in with the certificate of the connection", effect: .reads, access: .anyone,
                     traits: [.stable, .unprofiled])
             ) { invocation, node in
                 try await logIn(byCertificate: invocation.body, invocation.connection, node).appending("ok", 1.0)
             },
             .local(
-                CommandSpecification([CommandField("logout")], help: "logs out", effect: .reads, access: .anyone)
+                CommandSpecification([DeclaredField("logout")], help: "logs out", effect: .reads, access: .anyone)
             ) { invocation, node in
                 let user = exchange(&invocation.connection.login, with: Login()).account?.name
                 if let user { await node.shared.audit?.add(AuditEvent("logout", by: user, on: invocation.connection)) }
@@ -42,7 +47,7 @@ enum LoginCommands {
             },
             .local(
                 CommandSpecification(
-                    [CommandField("connectionStatus"), CommandField("showPrivileges", .flag)],
+                    [DeclaredField("connectionStatus"), DeclaredField("showPrivileges", .flag)],
                     help: "who is logged in on this connection", effect: .reads, access: .anyone,
                     traits: [.transactional])
             ) { invocation, _ in

@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnRouter
 import CairnSecurity
@@ -14,8 +15,8 @@ enum MergeUsersCommand {
                 }
         }
         let fields = [
-            CommandField("_mergeAuthzCollections"), CommandField(sources.users, .string),
-            CommandField(sources.roles, .string), CommandField("db", .string), CommandField("drop", .flag),
+            DeclaredField("_mergeAuthzCollections"), DeclaredField(sources.users, .string),
+            DeclaredField(sources.roles, .string), DeclaredField("db", .string), DeclaredField("drop", .flag),
         ]
         let help = "takes in the users and roles of a dump, for mongorestore"
         return [

@@ -7,14 +7,14 @@ import CairnSecurity
 /// The commands that make, change, list and drop users and roles.
 enum UserCommands {
     static var all: [Command] {
-        let roles = CommandField("roles", .array)
-        let privileges = CommandField("privileges", .array)
-        let restrictions = CommandField("authenticationRestrictions", .array)
+        let roles = DeclaredField("roles", .array)
+        let privileges = DeclaredField("privileges", .array)
+        let restrictions = DeclaredField("authenticationRestrictions", .array)
         let user = [
-            CommandField("pwd", .string), roles, CommandField("customData", .object), restrictions,
-            CommandField("mechanisms", .array), CommandField("digestPassword", .flag),
+            DeclaredField("pwd", .string), roles, DeclaredField("customData", .object), restrictions,
+            DeclaredField("mechanisms", .array), DeclaredField("digestPassword", .flag),
         ]
-        let shown = [CommandField("showPrivileges", .flag), CommandField("showAuthenticationRestrictions", .flag)]
+        let shown = [DeclaredField("showPrivileges", .flag), DeclaredField("showAuthenticationRestrictions", .flag)]
         return [
             change(.createUser, user, "makes a user"),
             change(.updateUser, user, "changes a user's password, roles or data"),
@@ -32,16 +32,16 @@ enum UserCommands {
             change(.revokePrivilegesFromRole, [privileges], "takes privileges from a role"),
             query(
                 .user, "lists users",
-                [CommandField("usersInfo")] + shown + [
-                    CommandField("showCredentials", .flag), CommandField("showCustomData", .flag),
-                    CommandField("filter", .object),
+                [DeclaredField("usersInfo")] + shown + [
+                    DeclaredField("showCredentials", .flag), DeclaredField("showCustomData", .flag),
+                    DeclaredField("filter", .object),
                 ]),
             query(
-                .role, "lists roles", [CommandField("rolesInfo")] + shown + [CommandField("showBuiltinRoles", .flag)]),
+                .role, "lists roles", [DeclaredField("rolesInfo")] + shown + [DeclaredField("showBuiltinRoles", .flag)]),
         ]
     }
 
-    private static func change(_ verb: DirectoryCommand.Verb, _ fields: [CommandField], _ help: String) -> Command {
+    private static func change(_ verb: DirectoryCommand.Verb, _ fields: [DeclaredField], _ help: String) -> Command {
         let access = Access.rule { demand in
             // One that cannot be read does nothing, and its answer says what is wrong with it.
             (try? DirectoryCommand(verb, demand.body, in: demand.database))?.isGranted(to: demand.account) ?? true
@@ -49,7 +49,7 @@ enum UserCommands {
         let isSecret = fields.contains { $0.name == "pwd" }
         return .local(
             CommandSpecification(
-                [CommandField(verb.rawValue)] + fields, help: help, effect: .administers, access: access,
+                [DeclaredField(verb.rawValue)] + fields, help: help, effect: .administers, access: access,
                 traits: isSecret ? [.secret] : [])
         ) { invocation, node in try await carryOut(verb, invocation, node) }
     }
@@ -90,7 +90,7 @@ enum UserCommands {
         return node.clock.nanoseconds + UInt64(milliseconds) * 1_000_000
     }
 
-    private static func query(_ kind: Name.Kind, _ help: String, _ fields: [CommandField]) -> Command {
+    private static func query(_ kind: Name.Kind, _ help: String, _ fields: [DeclaredField]) -> Command {
         let access = Access.rule { demand in
             (try? DirectoryQuery(kind, demand.body, in: demand.database))?.isGranted(to: demand.account) ?? true
         }

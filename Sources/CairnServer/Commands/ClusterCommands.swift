@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnReplication
 import CairnRouter
@@ -9,7 +10,7 @@ enum ClusterCommands {
         [
             .local(
                 CommandSpecification(
-                    [CommandField("cairnLayout")],
+                    [DeclaredField("cairnLayout")],
                     help: "the nodes and groups of the cluster, for routing clients", effect: .reads, access: .anyUser)
             ) { invocation, node in
                 var reply = DocumentBuilder()
@@ -24,7 +25,7 @@ enum ClusterCommands {
             },
             .local(
                 CommandSpecification(
-                    [CommandField("cairnStatus")],
+                    [DeclaredField("cairnStatus")],
                     help: "how this node and its replicas are", effect: .reads, access: .cluster([.serverStatus])),
                 status),
         ]

@@ -31,7 +31,8 @@ final class CommandDispatcher {
         users = UserSync(router, shared, connections, clock, loops: loops)
         sessions = LogicalSessions(router, connections, clock, loops: loops, index: index)
         affinity = SessionAffinity(router, loops: loops, index: index)
-        operations = CurrentOperations(router, connections, clock, host: "\(shared.configuration.address.client)")
+        operations = CurrentOperations(
+            router, connections, clock, host: "\(shared.configuration.address.client)", loopCount: loops.count)
         profiler = LoopProfiler(router, shared, clock, loops: loops)
         reports = LoopReports(shared, loops: loops)
         router.reports.node = reports
@@ -80,6 +81,12 @@ final class CommandDispatcher {
         if generic.wantsHelp {
             return ["help": .string(BSONString("help for: \(command.name) \(command.help)")), "ok": .double(1)]
         }
+        if connection.isToSecondary, let set = ReplicaSet(shared) {
+            if let refusal = set.refusal(of: request, command, isInTransaction: generic.isInTransaction) {
+                return refusal
+            }
+            connection.isToSecondary = !set.isPrimary
+        }
         sessions.noteUse(by: request.body, of: connection.login.account?.name)
         // A read outside snapshots is linearizable whatever time it names. A client that still has to log in has no
         // routed commands, and does not move the time.
@@ -110,7 +117,7 @@ final class CommandDispatcher {
         if command.specification.effect == .administers, reply["ok"]?.isTruthy == true {
             await profiler.forgetUses(ofDroppedBy: request)
         }
-        if command.isWrite, let shortfall = generic.writeConcern?.shortfall(replicas: shared.layout.replicas),
+        if let shortfall = generic.writeConcern?.shortfall(replicas: shared.layout.replicas),
             reply["ok"]?.isTruthy == true
         {
             reply.set("writeConcernError", .document(shortfall))

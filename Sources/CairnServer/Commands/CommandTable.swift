@@ -1,5 +1,7 @@
+import CairnQuery
 import CairnBSON
 import CairnRouter
+import CairnSecurity
 import CairnWire
 
 /// One command of a client, as it came.
@@ -48,6 +50,15 @@ final class Command: Sendable {
         Command(specification, .local(run))
     }
 
+    /// A command of MongoDB that is refused by its name, with what to do instead.
+    static func refused(_ name: String, _ advice: String, _ access: Access) -> Command {
+        .local(
+            CommandSpecification(
+                [DeclaredField(name)], help: "is refused: \(advice)", effect: .reads, access: access,
+                traits: [.openFields, .mayWrite])
+        ) { _, _ in throw QueryError(.commandNotSupported, "\(name) is not supported: \(advice)") }
+    }
+
     var name: String { specification.name }
     var help: String { specification.help }
     var isWrite: Bool { specification.effect == .writes }
@@ -82,7 +93,7 @@ struct CommandTable: Sendable {
                 nil
             ),
             (routed(RoutedCommand.collections), .collection), (routed(RoutedCommand.indexes), .index),
-            (routed(RoutedCommand.backups), .server),
+            (routed(RoutedCommand.backups) + ShardedClusterCommands.all + ReplicaSetCommands.all, .server),
         ]
         commands = lists.flatMap { list, kind in list.map { (command: $0, kind: kind) } }.enumerated().map {
             number, entry in

@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnDatabase
 import CairnProtocol
@@ -19,12 +20,12 @@ enum DiagnosticCommands {
         [
             .local(
                 CommandSpecification(
-                    [CommandField("ping")],
+                    [DeclaredField("ping")],
                     help: "answers", effect: .reads, access: .anyone, traits: [.stable, .openFields])
             ) { _, _ in ["ok": .double(1)] },
             .local(
                 CommandSpecification(
-                    [CommandField("buildInfo")],
+                    [DeclaredField("buildInfo")],
                     help: "describes this build", effect: .reads, access: .anyone,
                     traits: [.openFields, .transactional])
             ) { invocation, node in
@@ -34,7 +35,7 @@ enum DiagnosticCommands {
             },
             .local(
                 CommandSpecification(
-                    [CommandField("getCmdLineOpts")],
+                    [DeclaredField("getCmdLineOpts")],
                     help: "how the node was started", effect: .reads, access: .cluster([.getCmdLineOpts]))
             ) { _, node in
                 let configuration = node.shared.configuration
@@ -51,40 +52,40 @@ enum DiagnosticCommands {
             },
             .local(
                 CommandSpecification(
-                    [CommandField("whatsmyuri")],
+                    [DeclaredField("whatsmyuri")],
                     help: "the client's address as the node sees it", effect: .reads, access: .anyUser)
             ) { invocation, _ in
                 ["you": .string(BSONString(invocation.connection.remote)), "ok": .double(1)]
             },
             .local(
                 CommandSpecification(
-                    [CommandField("hostInfo")],
+                    [DeclaredField("hostInfo")],
                     help: "the machine under the node", effect: .reads, access: .cluster([.hostInfo])), hostInfo),
             .local(
                 CommandSpecification(
-                    [CommandField("serverStatus")],
+                    [DeclaredField("serverStatus")],
                     help: "counters of the node", effect: .reads, access: .cluster([.serverStatus]),
                     traits: [.openFields]), serverStatus),
             .local(
                 CommandSpecification(
-                    [CommandField("listCommands")],
+                    [DeclaredField("listCommands")],
                     help: "lists the commands", effect: .reads, access: .anyUser), listCommands),
             .local(
                 CommandSpecification(
                     [
-                        CommandField("getLastError"), CommandField("w"), CommandField("j", .flag),
-                        CommandField("fsync", .flag), CommandField("wtimeout", .number),
+                        DeclaredField("getLastError"), DeclaredField("w"), DeclaredField("j", .flag),
+                        DeclaredField("fsync", .flag), DeclaredField("wtimeout", .number),
                     ],
                     help: "the outcome of the last write on this connection", effect: .reads, access: .anyUser)
-            ) { invocation, _ in
+            ) { invocation, node in
                 [
                     "n": .int32(invocation.connection.lastWriteCount), "err": .null, "ok": .double(1),
-                    "connectionId": .int32(Int32(truncatingIfNeeded: invocation.connection.id.rawValue)),
+                    "connectionId": .int32(invocation.connection.id.shown(among: node.siblings.count)),
                 ]
             },
             .local(
                 CommandSpecification(
-                    [CommandField("fsync"), CommandField("lock", .flag), CommandField("async", .flag)],
+                    [DeclaredField("fsync"), DeclaredField("lock", .flag), DeclaredField("async", .flag)],
                     help: "begins to write to tables what this node holds in memory", effect: .administers,
                     access: .cluster([.fsync]))
             ) { invocation, node in
@@ -94,22 +95,14 @@ enum DiagnosticCommands {
                 await node.siblings.onEach { $0.replicas.flushMemtables() }
                 return ["numFiles": .int32(Int32(node.siblings.count)), "ok": .double(1)]
             },
-            .local(
-                CommandSpecification(
-                    [CommandField("mapReduce")],
-                    help: "is refused: aggregate does its work", effect: .reads, access: .collection([.find]),
-                    traits: [.openFields])
-            ) { _, _ in
-                throw QueryError(
-                    .commandNotSupported,
-                    "mapReduce is not supported: use aggregate, with $project for map, $group for reduce, and $merge "
-                        + "or $out for out")
-            },
+            .refused(
+                "mapReduce", "use aggregate, with $project for map, $group for reduce, and $merge or $out for out",
+                .collection([.find])),
             .local(
                 CommandSpecification(
                     [
-                        CommandField("compact", .string), CommandField("force", .flag),
-                        CommandField("freeSpaceTargetMB", .number),
+                        DeclaredField("compact", .string), DeclaredField("force", .flag),
+                        DeclaredField("freeSpaceTargetMB", .number),
                     ],
                     help: "merges the tables in which this node has a collection", effect: .administers,
                     access: .collection([.compact])), compact),
@@ -169,7 +162,7 @@ enum DiagnosticCommands {
 
     private static func serverStatus(_ invocation: Invocation, _ node: isolated NodeLoop) async -> Document {
         let configuration = node.shared.configuration
-        let memory = MachineFacts.residentBytes()
+        let memory = MachineFacts.processMemory()
         let connections = node.shared.connectionCount
         let available = configuration.connectionsMax - connections.placesTaken
         let uptime = node.clock.nanoseconds - node.shared.startedAtNanoseconds
@@ -191,9 +184,29 @@ enum DiagnosticCommands {
                 "waitingForRoom": .int32(Int32(node.shared.requestAdmission.withLock { $0.waitingCount })),
             ],
             "opcounters": .document(node.shared.counters.document),
-            "mem": ["bits": .int32(64), "resident": .int64(Int64(memory >> 20)), "supported": .bool(true)],
+            "mem": [
+                "bits": .int32(64), "resident": .int64(Int64(memory.resident >> 20)),
+                "virtual": .int64(Int64(memory.virtual >> 20)), "supported": .bool(true),
+            ],
             "extra_info": .document(MachineFacts.usage()),
         ]
+        let running = await node.siblings.collect {
+            $0.connections.all.compactMap { $0.current?.request.command?.isWrite }
+        }
+        let writers = running.count { $0 }
+        status.append(
+            "globalLock",
+            [
+                "totalTime": .int64(Int64(uptime / 1_000)),
+                // No operation takes a lock on the whole node.
+                "currentQueue": ["total": 0, "readers": 0, "writers": 0],
+                "activeClients": [
+                    "total": Value(running.count), "readers": Value(running.count - writers), "writers": Value(writers),
+                ],
+            ])
+        if let set = ReplicaSet(node.shared) {
+            status.append("repl", .document(set.description(primaryField: "isWritablePrimary")))
+        }
         for section in await Traffic.sections(of: node.siblings) { status.append(section.name.string, section.value) }
         return status.appending("ok", 1.0)
     }

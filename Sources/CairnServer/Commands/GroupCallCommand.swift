@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnBase
 import CairnDatabase
@@ -16,7 +17,7 @@ import CairnWire
 enum GroupCallCommand {
     static var all: [Command] {
         let specification = CommandSpecification(
-            [CommandField("cairnGroupCall"), CommandField("group")],
+            [DeclaredField("cairnGroupCall"), DeclaredField("group")],
             help: "carries a routing client's request to a replica of a group", effect: .writes,
             access: .cluster([.internal]),
             traits: [.unprofiled])

@@ -1,30 +1,31 @@
+import CairnQuery
 import CairnBSON
 import CairnRouter
 import CairnSecurity
 import CairnWire
 
 /// `hello` and its older names: how a driver learns what it talks to. Every node answers as a router does, so a
-/// driver treats all of them alike and losing one loses nothing.
+/// driver treats all of them alike and losing one loses nothing. Or they answer as a ``ReplicaSet``.
 ///
-/// With `topologyVersion` and `maxAwaitTimeMS` the answer waits until there is something new to say. That is once in a node's
-/// life: when it begins to shut down, `hello` fails, and drivers send nothing more.
+/// With `topologyVersion` and `maxAwaitTimeMS` the answer waits until there is something new to say. That is another
+/// primary or member of the set, or that the node shuts down: then `hello` fails, and drivers send nothing more.
 enum HelloCommand {
     static var all: [Command] {
         [
             .local(
                 CommandSpecification(
                     [
-                        CommandField("hello"), CommandField("helloOk", .flag), CommandField("client", .object),
-                        CommandField("compression", .array), CommandField("topologyVersion", .object),
-                        CommandField("maxAwaitTimeMS", .number), CommandField("loadBalanced", .flag),
-                        CommandField("saslSupportedMechs"), CommandField("speculativeAuthenticate", .object),
+                        DeclaredField("hello"), DeclaredField("helloOk", .flag), DeclaredField("client", .object),
+                        DeclaredField("compression", .array), DeclaredField("topologyVersion", .object),
+                        DeclaredField("maxAwaitTimeMS", .number), DeclaredField("loadBalanced", .flag),
+                        DeclaredField("saslSupportedMechs"), DeclaredField("speculativeAuthenticate", .object),
                     ],
                     help: "describes this node", effect: .reads, access: .anyone,
                     traits: [.stable, .openFields, .transactional, .unprofiled])
             ) { try await hello($0, $1, primaryField: "isWritablePrimary") },
             .local(
                 CommandSpecification(
-                    [CommandField("isMaster")],
+                    [DeclaredField("isMaster")],
                     help: "describes this node (the name that drivers open with)", effect: .reads, access: .anyone,
                     traits: [.openFields, .transactional, .unprofiled])
             ) {
@@ -70,17 +71,28 @@ enum HelloCommand {
                 .shutdownInProgress, "The server is in quiesce mode and will shut down",
                 details: ["topologyVersion": topology.version.value, "errorLabels": ["RetryableWriteError"]])
         }
+        // Before what it is the version of: a client that has an older one asks again at once.
+        let version = topology.version
         var reply = DocumentBuilder()
-        reply.append(primaryField, .bool(true))
+        if let set = ReplicaSet(node.shared) {
+            let now = node.clock.wallMilliseconds
+            reply.append(elementsOf: set.description(primaryField: primaryField))
+            reply.append(
+                "lastWrite", ["opTime": set.optime(at: now), "lastWriteDate": .date(milliseconds: now)] as Document)
+            // Cairn's own clients send no metadata, and use any node.
+            if invocation.body.contains("client") { connection.isToSecondary = !set.isPrimary }
+        } else {
+            reply.append(primaryField, .bool(true))
+            reply.append("msg", "isdbgrid")
+        }
         if invocation.body["helloOk"]?.isTruthy == true { reply.append("helloOk", .bool(true)) }
-        reply.append("msg", "isdbgrid")
-        reply.append("topologyVersion", topology.version.value)
+        reply.append("topologyVersion", version.value)
         reply.append("maxBsonObjectSize", .int32(Int32(WireLimits.documentBytesMax)))
         reply.append("maxMessageSizeBytes", .int32(Int32(WireLimits.messageBytesMax)))
         reply.append("maxWriteBatchSize", .int32(Int32(WireLimits.writeBatchCountMax)))
         reply.append("localTime", .date(milliseconds: node.clock.wallMilliseconds))
         reply.append("logicalSessionTimeoutMinutes", .int32(30))
-        reply.append("connectionId", .int32(Int32(truncatingIfNeeded: connection.id.rawValue)))
+        reply.append("connectionId", .int32(connection.id.shown(among: node.siblings.count)))
         reply.append("maxWireVersion", .int32(WireLimits.wireVersions.upperBound))
         reply.append("minWireVersion", .int32(WireLimits.wireVersions.lowerBound))
         if !connection.compressors.isEmpty {

@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnRouter
 import CairnScheduling
@@ -9,12 +10,12 @@ enum InventoryCommands {
         [
             .local(
                 CommandSpecification(
-                    [CommandField("getLog", .string)],
+                    [DeclaredField("getLog", .string)],
                     help: "the last lines of the node's log", effect: .reads, access: .cluster([.getLog]),
                     traits: [.adminOnly]), getLog),
             .local(
                 CommandSpecification(
-                    [CommandField("logRotate")],
+                    [DeclaredField("logRotate")],
                     help: "begins a new log file, where the node writes one", effect: .administers,
                     access: .cluster([.logRotate]))
             ) { _, node in
@@ -24,7 +25,7 @@ enum InventoryCommands {
             },
             .local(
                 CommandSpecification(
-                    [CommandField("top")],
+                    [DeclaredField("top")],
                     help: "how often, and for how long, collections were used over this node", effect: .reads,
                     access: .cluster([.top]), traits: [.adminOnly]), top),
         ]

@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnFiles
 import CairnReplication
@@ -11,7 +12,7 @@ enum KeyCommands {
         [
             .local(
                 CommandSpecification(
-                    [CommandField("rotateCertificates"), CommandField("message", .string)],
+                    [DeclaredField("rotateCertificates"), DeclaredField("message", .string)],
                     help: "reads the node's files for TLS anew", effect: .administers,
                     access: .cluster([.rotateCertificates]))
             ) { _, node in
@@ -20,12 +21,12 @@ enum KeyCommands {
             },
             .local(
                 CommandSpecification(
-                    [CommandField("cairnRotateKey"), CommandField("rewrite", .bool)],
+                    [DeclaredField("cairnRotateKey"), DeclaredField("rewrite", .bool)],
                     help: "gives this node a new data key", effect: .administers, access: .cluster([.setParameter])),
                 rotate),
             .local(
                 CommandSpecification(
-                    [CommandField("cairnDataKeys")],
+                    [DeclaredField("cairnDataKeys")],
                     help: "the data keys of this node, and what is under them", effect: .reads,
                     access: .cluster([.getParameter])), list),
         ]

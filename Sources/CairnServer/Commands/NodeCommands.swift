@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnBase
 import CairnProtocol
@@ -13,8 +14,8 @@ enum NodeCommands {
             .local(
                 CommandSpecification(
                     [
-                        CommandField("cairnAddNode"), CommandField("client", .string), CommandField("peer", .string),
-                        CommandField("http", .string),
+                        DeclaredField("cairnAddNode"), DeclaredField("client", .string), DeclaredField("peer", .string),
+                        DeclaredField("http", .string),
                     ],
                     help: "takes a node into the cluster: {client, peer, http}", effect: .administers,
                     access: .cluster([.addShard]))
@@ -26,7 +27,7 @@ enum NodeCommands {
             },
             .local(
                 CommandSpecification(
-                    [CommandField("cairnRejoinNode"), CommandField("node", .number)],
+                    [DeclaredField("cairnRejoinNode"), DeclaredField("node", .number)],
                     help: "gives {node}, which has lost its disk, a new number", effect: .administers,
                     access: .cluster([.addShard]))
             ) { invocation, node in
@@ -41,7 +42,7 @@ enum NodeCommands {
             },
             change(
                 CommandSpecification(
-                    [CommandField("cairnSetReplicas"), CommandField("replicas", .number)],
+                    [DeclaredField("cairnSetReplicas"), DeclaredField("replicas", .number)],
                     help: "gives every group so many {replicas}", effect: .administers,
                     access: .cluster([.addShard, .removeShard]))
             ) { invocation in
@@ -52,19 +53,22 @@ enum NodeCommands {
             },
             change(
                 CommandSpecification(
-                    [CommandField("cairnDrainNode"), CommandField("node", .number)],
+                    [DeclaredField("cairnDrainNode"), DeclaredField("node", .number)],
                     help: "moves all replicas of {node} away", effect: .administers, access: .cluster([.removeShard]))
             ) { .drain(try number("node", $0)) },
             change(
                 CommandSpecification(
-                    [CommandField("cairnActivateNode"), CommandField("node", .number)],
+                    [DeclaredField("cairnActivateNode"), DeclaredField("node", .number)],
                     help: "gives a drained {node} replicas again", effect: .administers, access: .cluster([.addShard]))
             ) {
                 .activate(try number("node", $0))
             },
             change(
                 CommandSpecification(
-                    [CommandField("cairnReplaceNode"), CommandField("node", .number), CommandField("with", .number)],
+                    [
+                        DeclaredField("cairnReplaceNode"), DeclaredField("node", .number),
+                        DeclaredField("with", .number),
+                    ],
                     help: "moves all replicas of {node} to the node {with}", effect: .administers,
                     access: .cluster([.addShard, .removeShard]))
             ) {
@@ -72,7 +76,10 @@ enum NodeCommands {
             },
             change(
                 CommandSpecification(
-                    [CommandField("cairnMoveLeader"), CommandField("node", .number), CommandField("group", .number)],
+                    [
+                        DeclaredField("cairnMoveLeader"), DeclaredField("node", .number),
+                        DeclaredField("group", .number),
+                    ],
                     help: "has {node} lead {group}", effect: .administers, access: .cluster([.replSetStateChange]))
             ) { invocation in
                 guard let group = invocation.body["group"]?.int64Exactly.flatMap({ UInt32(exactly: $0) }) else {
@@ -83,8 +90,9 @@ enum NodeCommands {
             change(
                 CommandSpecification(
                     [
-                        CommandField("cairnMoveNode"), CommandField("node", .number), CommandField("client", .string),
-                        CommandField("peer", .string), CommandField("http", .string),
+                        DeclaredField("cairnMoveNode"), DeclaredField("node", .number),
+                        DeclaredField("client", .string),
+                        DeclaredField("peer", .string), DeclaredField("http", .string),
                     ],
                     help: "gives {node} other addresses: {client, peer, http}", effect: .administers,
                     access: .cluster([.addShard, .removeShard]))
@@ -95,7 +103,7 @@ enum NodeCommands {
             },
             change(
                 CommandSpecification(
-                    [CommandField("cairnLowerRequirements"), CommandField("protections", .array)],
+                    [DeclaredField("cairnLowerRequirements"), DeclaredField("protections", .array)],
                     help: "lets nodes start without these {protections}", effect: .administers,
                     access: .cluster([.addShard, .removeShard, .setParameter]))
             ) { invocation in
@@ -109,7 +117,7 @@ enum NodeCommands {
             },
             .local(
                 CommandSpecification(
-                    [CommandField("cairnRemoveNode"), CommandField("node", .number)],
+                    [DeclaredField("cairnRemoveNode"), DeclaredField("node", .number)],
                     help: "forgets {node}, which must be empty", effect: .administers, access: .cluster([.removeShard]))
             ) { invocation, node in
                 let id = try number("node", invocation)
@@ -120,7 +128,7 @@ enum NodeCommands {
             },
             .local(
                 CommandSpecification(
-                    [CommandField("cairnNodeGroups"), CommandField("node", .number)],
+                    [DeclaredField("cairnNodeGroups"), DeclaredField("node", .number)],
                     help: "the groups of which {node} holds a replica", effect: .reads, access: .cluster([.listShards]))
             ) { invocation, node in
                 let groups = try await node.router.layouts.groups(

@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnRouter
 import CairnScheduling
@@ -9,13 +10,13 @@ enum OperationCommands {
         [
             .local(
                 CommandSpecification(
-                    [CommandField("currentOp")],
+                    [DeclaredField("currentOp")],
                     help: "lists the operations that run on this node", effect: .reads,
                     access: .rule { $0.body["$ownOps"]?.isTruthy == true || $0.rights.allow(onCluster: [.inprog]) },
                     traits: [.openFields]), currentOp),
             .local(
                 CommandSpecification(
-                    [CommandField("killOp"), CommandField("op", .number)],
+                    [DeclaredField("killOp"), DeclaredField("op", .number)],
                     help: "stops an operation by its number", effect: .administers, access: .anyUser)
             ) { invocation, node in
                 guard let number = invocation.body["op"]?.int64Exactly else {

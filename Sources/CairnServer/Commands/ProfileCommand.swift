@@ -19,8 +19,8 @@ enum ProfileCommand {
             .local(
                 CommandSpecification(
                     [
-                        CommandField("profile", .number), CommandField("slowms", .number),
-                        CommandField("sampleRate", .number), CommandField("filter"),
+                        DeclaredField("profile", .number), DeclaredField("slowms", .number),
+                        DeclaredField("sampleRate", .number), DeclaredField("filter"),
                     ],
                     help: "sets or reads what this node writes down of a database's operations", effect: .administers,
                     access: access, traits: [.unprofiled])

@@ -81,35 +81,29 @@ enum ServerParameters {
         [
             .local(
                 CommandSpecification(
-                    [CommandField("getParameter")],
+                    [DeclaredField("getParameter")],
                     help: "reads parameters of the node", effect: .reads, access: .cluster([.getParameter]),
                     traits: [.openFields, .adminOnly]), get),
             .local(
                 CommandSpecification(
-                    [CommandField("setParameter")],
+                    [DeclaredField("setParameter")],
                     help: "changes a parameter of the node while it runs", effect: .administers,
                     access: .cluster([.setParameter]), traits: [.openFields, .adminOnly]), set),
         ]
     }
 
     private static func get(_ invocation: Invocation, _ node: isolated NodeLoop) throws -> Document {
-        var wantsAll = invocation.argument?.stringValue == "*"
-        var showsDetails = false
-        if case .document(let options)? = invocation.argument {
-            for element in options {
-                let flag = CommandField.Kind.flag
-                guard flag.accepts(element.type) else {
-                    throw flag.refusal(of: element.type, in: "getParameter.\(element.name)")
-                }
-                switch element.name {
-                case "allParameters": wantsAll = element.value.isTruthy
-                case "showDetails": showsDetails = element.value.isTruthy
-                default: throw CommandFields.unknown("getParameter.\(element.name)")
-                }
-            }
-        }
+        let options = try [
+            DeclaredField("allParameters", .flag), DeclaredField("showDetails", .flag),
+            DeclaredField("setAt", .word(["runtime", "startup"])),
+        ].read(.document(invocation.argument?.asDocument ?? Document()), as: "getParameter")
+        let wantsAll = invocation.argument == "*" || options["allParameters"]?.isTruthy == true
+        let showsDetails = options["showDetails"]?.isTruthy == true
         var reply = DocumentBuilder()
         for parameter in all where wantsAll || invocation.body[parameter.name] != nil {
+            if let when = options["setAt"], !(when == "runtime" ? parameter.write != nil : parameter.isSetAtStartup) {
+                continue
+            }
             let value = parameter.read(node)
             if showsDetails {
                 reply.append(

@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnRouter
 import CairnScheduling
@@ -11,7 +12,7 @@ enum SessionCommands {
         [
             .local(
                 CommandSpecification(
-                    [CommandField("startSession")],
+                    [DeclaredField("startSession")],
                     help: "makes a session id", effect: .administers, access: .anyUser)
             ) { _, _ in
                 // A version 4 UUID.
@@ -21,7 +22,7 @@ enum SessionCommands {
             },
             .local(
                 CommandSpecification(
-                    [CommandField("endSessions", .array)],
+                    [DeclaredField("endSessions", .array)],
                     help: "ends sessions, with what runs in them and their cursors", effect: .administers,
                     access: .anyUser, traits: [.stable])
             ) { invocation, node in
@@ -31,7 +32,7 @@ enum SessionCommands {
             },
             .local(
                 CommandSpecification(
-                    [CommandField("refreshSessions", .array)],
+                    [DeclaredField("refreshSessions", .array)],
                     help: "keeps sessions alive, and their cursors", effect: .administers, access: .anyUser,
                     traits: [.stable])
             ) { invocation, node in
@@ -41,7 +42,7 @@ enum SessionCommands {
             },
             .local(
                 CommandSpecification(
-                    [CommandField("killSessions", .array)],
+                    [DeclaredField("killSessions", .array)],
                     help: "ends sessions, with what runs in them and their cursors; all of them when none is named",
                     effect: .administers, access: .anyUser)
             ) {
@@ -51,12 +52,12 @@ enum SessionCommands {
             },
             .local(
                 CommandSpecification(
-                    [CommandField("killAllSessions", .array)],
+                    [DeclaredField("killAllSessions", .array)],
                     help: "ends the sessions of some users, or of all", effect: .administers,
                     access: .cluster([.killAnySession])), killAll),
             .local(
                 CommandSpecification(
-                    [CommandField("killAllSessionsByPattern", .array)],
+                    [DeclaredField("killAllSessionsByPattern", .array)],
                     help: "ends the sessions that match a pattern", effect: .administers,
                     access: .cluster([.killAnySession])), killByPattern),
         ]

@@ -14,7 +14,7 @@ public enum ConfigurationLoader {
         "node.id", "node.data", "node.listen", "node.event-loops", "node.connections", "node.test-commands",
         "node.level", "node.request-bytes",
         "cluster.name", "cluster.nodes", "cluster.groups", "cluster.replicas",
-        "cluster.rebuild-after-seconds", "cluster.spread-at-bytes",
+        "cluster.rebuild-after-seconds", "cluster.spread-at-bytes", "cluster.replica-set",
         "raft.heartbeat-ms", "raft.election-timeout-ms", "raft.quiet-after-ms", "raft.log-bytes", "raft.log-entries",
         "storage.reserve-bytes", "storage.memtable-bytes", "storage.cache-bytes", "storage.memory-bytes",
         "storage.tablet-wal", "storage.reader-threads",
@@ -103,6 +103,7 @@ public enum ConfigurationLoader {
             result.partitionSecret = try PartitionSecret(file: path)
         }
         if let value = try reader.string("cluster.name") { result.clusterName = value }
+        result.replicaSet = try reader.string("cluster.replica-set")
         if let value = try reader.integer("cluster.groups") { result.dataGroups = value }
         if let value = try reader.integer("cluster.replicas") { result.replicas = value }
         if let value = try reader.integer("cluster.rebuild-after-seconds") { result.rebuildAfterSeconds = value }

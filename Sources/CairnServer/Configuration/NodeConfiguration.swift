@@ -87,6 +87,8 @@ public struct NodeConfiguration: Sendable {
     var newestLevel: Level { Level(rawValue: UInt16(clamping: level)) }
     /// A name that all nodes of a cluster share; peers of another name are refused.
     public var clusterName = "cairn"
+    /// The replica set as whose member the node answers drivers; nil to answer as a router.
+    public var replicaSet: String?
     /// Every node of the cluster, this one included.
     public var nodes: [NodeAddress]
     /// The nodes with which the cluster began, where that is known better than from ``nodes``.
@@ -225,6 +227,9 @@ public struct NodeConfiguration: Sendable {
         try check(
             !clusterName.isEmpty && clusterName.utf8.count <= 64, "cluster.name", "the name is empty or over 64 bytes",
             "choose a short name")
+        try check(
+            replicaSet.map { (1...64).contains($0.utf8.count) && !$0.contains("/") } ?? true, "cluster.replica-set",
+            "the name is empty, over 64 bytes or has a slash", "take that of replicaSet= in your connection strings")
         try check(
             Set(nodes.map(\.id)).count == nodes.count, "cluster.nodes", "a node number occurs twice",
             "give every node a number of its own")

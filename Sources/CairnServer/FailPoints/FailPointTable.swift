@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnRouter
 import CairnSecurity
@@ -64,7 +65,10 @@ enum FailPointCommand {
         [
             .local(
                 CommandSpecification(
-                    [CommandField("configureFailPoint", .string), CommandField("mode"), CommandField("data", .object)],
+                    [
+                        DeclaredField("configureFailPoint", .string), DeclaredField("mode"),
+                        DeclaredField("data", .object),
+                    ],
                     help: "sets a fail point, for tests", effect: .administers, access: .cluster([.setParameter]),
                     traits: [.adminOnly])
             ) { invocation, node in

@@ -77,7 +77,9 @@ final class LoopPlatform: NodePlatform {
             replica.setExpirySleep(seconds: loop.replicas.expirySleepSeconds)
             // The routers of the other loops would else go on asking a former leader, for seconds if that is silent.
             let others = loop.siblings.filter { $0 !== loop }
-            replica.onLeaderChange = { leader in
+            replica.onLeaderChange = { [weak loop] leader in
+                // Afterwards, since the host is in the middle of the change.
+                if group == .meta, let loop { loop.eventLoop.execute { loop.assumeIsolated { $0.reviewPrimary() } } }
                 for other in others { other.onLoop { $0.replicas.leadersOfSiblings[group] = leader } }
             }
             return NIOLoopBound((replica, isNewcomer), eventLoop: loop.eventLoop)

@@ -130,10 +130,22 @@ actor NodeLoop: LoopActor {
         if index == 0 { member?.peers.compareClocks() }
         replicas.host?.declinesOffices = shared.clock.isSkewed
         member?.runtime.tick()
+        reviewPrimary()
         guard index == 0 else { return }
         member?.storage.everySecond()
         freedMemory.everySecond(
             heldByStorage: member?.storage.heldBytes ?? 0, heldByQueries: shared.queryMemory.heldBytes)
+    }
+
+    /// Tells drivers who leads the meta group, if the node is in a ``ReplicaSet`` and that group lives on this loop.
+    func reviewPrimary() {
+        guard shared.topology.setName != nil, siblings.home(of: .meta) === self else { return }
+        let (leader, term) = (replicas.host?.leader(of: .meta), replicas.host?.status(of: .meta)?.term.rawValue)
+        shared.topology.change(on: siblings) { state in
+            (state.primary, state.layoutVersion) = (leader, shared.layout.version)
+            // The terms of an election that goes on are no news.
+            if leader != nil, let term { state.term = term }
+        }
     }
 
     /// Goes by a newer layout on this loop; the network has it already.

@@ -73,8 +73,7 @@ extension [NodeLoop] {
     /// the news would meet a closed connection otherwise, and not every write is tried again.
     func quiesce() async {
         let shared = self[0].shared
-        shared.topology.beginShutdown()
-        await onEach { for connection in $0.connections.all where connection.awaitsTopology { connection.wake() } }
+        shared.topology.change(on: self) { $0.isShuttingDown = true }
         for _ in 0..<100 where shared.connectionCount.open > 0 { try? await Task.sleep(for: .milliseconds(10)) }
     }
 

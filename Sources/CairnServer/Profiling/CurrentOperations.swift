@@ -14,8 +14,10 @@ struct CurrentOperations {
     private let connections: ClientConnections
     private let clock: LoopClock
     private let host: String
+    private let loopCount: Int
 
-    init(_ router: Router, _ connections: ClientConnections, _ clock: LoopClock, host: String) {
+    init(_ router: Router, _ connections: ClientConnections, _ clock: LoopClock, host: String, loopCount: Int) {
+        self.loopCount = loopCount
         (self.router, self.connections, self.clock, self.host) = (router, connections, clock, host)
     }
 
@@ -37,8 +39,9 @@ struct CurrentOperations {
         var builder = DocumentBuilder()
         builder.append("type", "op")
         builder.append("host", host)
-        builder.append("desc", "conn\(connection.id.rawValue)")
-        builder.append("connectionId", Int64(bitPattern: connection.id.rawValue))
+        let number = connection.id.shown(among: loopCount)
+        builder.append("desc", "conn\(number)")
+        builder.append("connectionId", .int32(number))
         builder.append("client", connection.remote)
         if let name = connection.applicationName { builder.append("appName", name) }
         if let metadata = connection.clientMetadata { builder.append("clientMetadata", metadata) }

@@ -16,6 +16,11 @@ struct ConnectionID: Hashable, Sendable {
 
     var loopIndex: Int { Int(rawValue >> Self.numberBits) }
 
+    /// For clients, in 32 bits: unique among the connections of a node with so many loops.
+    func shown(among loops: Int) -> Int32 {
+        Int32(truncatingIfNeeded: (rawValue & (1 << Self.numberBits - 1)) * UInt64(loops) + UInt64(loopIndex)) & .max
+    }
+
     func _rawHashValue(seed: Int) -> Int { SerialNumber.hash(rawValue, seed: seed) }
 }
 
@@ -179,6 +184,9 @@ final class ClientConnection {
         send(bytes)
         outgoing.reuse(consume bytes, upTo: Self.keptBytesMax)
     }
+
+    /// Whether a driver has opened it knowing that the node is a secondary; see ``ReplicaSet``.
+    var isToSecondary = false
 
     /// What the application calls itself.
     var applicationName: String? { clientMetadata?["application"]?.asDocument?["name"]?.stringValue }

@@ -78,6 +78,7 @@ final class ClientRequest: Sendable {
     func check(as command: Command) throws(QueryError) -> GenericArguments {
         if body.byteCount > Namespace.handledBytesMax { try checkNames() }
         try RepeatedFields.refuse(in: body, sequences, of: body.first?.name ?? "")
+        try GenericArguments.checkConcerns(in: body, of: command.specification)
         let generic = try GenericArguments(body)
         try generic.checkStability(of: name, isStable: command.specification.traits.contains(.stable), body)
         try command.fields.check(body, sequences, of: command.name, isStrict: generic.isStrict)

@@ -1,3 +1,4 @@
+import CairnQuery
 import CairnBSON
 import CairnSecurity
 
@@ -44,7 +45,7 @@ struct SessionPatterns {
             case "uid": meant = try self.users(withDigest: element.value)
             case "users": meant = try SessionCommands.users(in: element.value)
             case "roles": meant = directory.holders(of: try Name.roles(element.value, in: "admin"))
-            default: throw CommandFields.unknown("killAllSessionsByPattern.\(element.name)")
+            default: throw DeclaredField.unknown("killAllSessionsByPattern.\(element.name)")
             }
             users = users?.intersection(meant) ?? Set(meant)
         }

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnBase
 import Synchronization
 
 /// Which of a server's states a `hello` has described: a client that sends it back hears of the next one as soon as there is one.
@@ -53,13 +54,21 @@ struct AwaitedTopology: Sendable, Hashable {
 
 /// What `hello` of this process has to say that can change.
 final class NodeTopology: Sendable {
-    private struct State {
+    struct State: Equatable {
         var version: TopologyVersion
         var isShuttingDown = false
+        /// Of a ``ReplicaSet``: its primary as far as this node knows, that one's term, and the layout's version.
+        var primary: NodeID?
+        var term: UInt64 = 0
+        var layoutVersion: UInt64 = 0
     }
+
+    /// Nil for a node that answers as a router.
+    let setName: String?
     private let state: Mutex<State>
 
-    init() {
+    init(setName: String? = nil) {
+        self.setName = setName
         state = Mutex(
             State(
                 version: TopologyVersion(
@@ -74,12 +83,19 @@ final class NodeTopology: Sendable {
     /// Whether the node lets its clients go.
     var isShuttingDown: Bool { state.withLock { $0.isShuttingDown } }
 
-    /// From now on `hello` tells clients to go elsewhere.
-    func beginShutdown() {
-        state.withLock { state in
-            guard !state.isShuttingDown else { return }
-            state.isShuttingDown = true
+    var current: State { state.withLock { $0 } }
+
+    /// Has the hellos that wait answer, if `change` has changed anything.
+    func change(on loops: [NodeLoop], _ change: (inout State) -> Void) {
+        let isNews = state.withLock { state in
+            let former = state
+            change(&state)
+            guard state != former else { return false }
             state.version.counter += 1
+            return true
+        }
+        for loop in loops where isNews {
+            loop.onLoop { for connection in $0.connections.all where connection.awaitsTopology { connection.wake() } }
         }
     }
 }

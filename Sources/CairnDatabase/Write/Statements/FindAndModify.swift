@@ -147,7 +147,6 @@ struct FindAndModify {
 
     private static func project(_ document: Document, _ projection: Projection, _ filter: Filter) throws -> Document {
         var index: Int?
-        try projection.check(with: filter)
         if let path = projection.positionalPath { index = try filter.matchedArrayIndex(in: document, arrayPath: path) }
         let answer = try projection.apply(document, matchedIndex: index)
         try Pipeline.checkAnswer(answer)

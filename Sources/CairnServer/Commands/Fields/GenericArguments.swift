@@ -1,10 +1,11 @@
+import CairnQuery
 import CairnBSON
 import CairnBase
 import CairnRouter
 
 /// The arguments that every command takes, whatever it does: sessions, concerns, the Stable API.
 struct GenericArguments: Sendable {
-    private static let fields = NameTable(CommandField.generic.map { ($0.key, $0.value) })
+    private static let fields = NameTable(DeclaredField.generic.map { ($0.key, $0.value) })
 
     /// Whether a field may stand in any command beside its own.
     static func has(_ name: BSONString) -> Bool { fields[name] != nil }
@@ -32,7 +33,7 @@ struct GenericArguments: Sendable {
             }
             let name = element.name
             guard let field = Self.fields[name] else { continue }
-            guard field.kind.accepts(element.type) else { throw field.kind.refusal(of: element.type, in: field.name) }
+            try field.check(element, as: field.name)
             switch name {
             case "$db", "lsid": break
             case "autocommit": isInTransaction = true
@@ -42,12 +43,12 @@ struct GenericArguments: Sendable {
                 namesAPI = true
                 isStrict = element.value.isTruthy
             case "apiDeprecationErrors": namesAPI = true
-            case "help": wantsHelp = element.value.asBool == true
+            case "help": wantsHelp = element.value.isTruthy
             case "readConcern":
-                try Self.checkReadConcern(element.value)
+                try Self.checkReadConcern(element.value.asDocument ?? Document())
                 afterClusterTime = Self.time(element.value, "afterClusterTime")
             case "$readPreference": try Self.checkReadPreference(element.value)
-            case "writeConcern": writeConcern = try WriteConcern(element.value)
+            case "writeConcern": writeConcern = try element.value.asDocument.map(WriteConcern.init)
             case "maxTimeMS", "maxTimeMSOpOnly": try Self.checkMilliseconds(element.value, name.string)
             default: break
             }
@@ -84,6 +85,19 @@ struct GenericArguments: Sendable {
                 + "migrations in API Version 1 can be found at https://dochub.mongodb.org/core/manual-versioned-api")
     }
 
+    /// Refuses a concern that cannot mean anything for a command, whatever else is wrong with it.
+    static func checkConcerns(in body: Document, of command: CommandSpecification) throws(QueryError) {
+        if command.effect == .reads, !command.traits.contains(.mayWrite), body["writeConcern"]?.isNullish == false {
+            throw QueryError(.invalidOptions, "Command does not support writeConcern: \(command.name) writes nothing")
+        }
+        // The router sees to snapshots, and to what may stand in a transaction or goes on with a cursor.
+        guard command.traits.isDisjoint(with: [.readsViews, .transactional]),
+            let level = body["readConcern"]?.asDocument?["level"]?.asString,
+            ["majority", "linearizable", "available"].contains(level), !body.contains("autocommit")
+        else { return }
+        throw QueryError(.invalidOptions, "\(command.name) does not support the read concern '\(level)'")
+    }
+
     /// Stages that API version 1 does not have.
     private static let unstableStages: Set<String> = [
         "$currentOp", "$indexStats", "$listLocalSessions", "$listSessions", "$planCacheStats", "$search",
@@ -105,42 +119,8 @@ struct GenericArguments: Sendable {
         }
     }
 
-    private static func checkReadConcern(_ value: Value) throws(QueryError) {
-        if value.isNullish { return }
-        guard case .document(let concern) = value else {
-            throw QueryError(.failedToParse, "readConcern field should be an object")
-        }
-        for element in concern {
-            switch element.name {
-            case "level":
-                guard case .string(let level) = element.value else {
-                    throw QueryError(
-                        .typeMismatch,
-                        "\"level\" had the wrong type. Expected string, found \(element.value.type.alias)")
-                }
-                switch level.string {
-                // Each read sees all that was acknowledged before, which is at least what any of these asks for.
-                case "local", "available", "majority", "linearizable": break
-                // The router sees to it.
-                case "snapshot": break
-                default:
-                    throw QueryError(
-                        .failedToParse,
-                        "readConcern.level must be either 'local', 'majority', 'linearizable', 'available', or "
-                            + "'snapshot'")
-                }
-            case "afterClusterTime", "atClusterTime":
-                guard element.value.type == .timestamp else {
-                    throw QueryError(
-                        .typeMismatch,
-                        "\"\(element.name)\" had the wrong type. Expected timestamp, found \(element.value.type.alias)"
-                    )
-                }
-            case "provenance": break
-            case let name:
-                throw QueryError(.invalidOptions, "Unrecognized option in readConcern: \(name)")
-            }
-        }
+    /// Each read sees all that was acknowledged before, which is what any level but `snapshot` asks for at most.
+    private static func checkReadConcern(_ concern: Document) throws(QueryError) {
         if concern["atClusterTime"] != nil, concern["level"] != "snapshot" || concern["afterClusterTime"] != nil {
             throw QueryError(
                 .invalidOptions, "atClusterTime needs the level 'snapshot', and does not go with afterClusterTime")
@@ -169,37 +149,21 @@ struct WriteConcern: Sendable {
     private var wanted: Wanted?
 
     /// - Throws: what MongoDB says to a concern that cannot be read.
-    init(_ value: Value) throws(QueryError) {
-        if value.isNullish { return }
-        guard case .document(let concern) = value else {
-            throw QueryError(.failedToParse, "writeConcern field should be an object")
+    init(_ concern: Document) throws(QueryError) {
+        guard concern["wtimeout"]?.nearestCount ?? 0 <= Int32.max else {
+            throw QueryError(.failedToParse, "wtimeout must be a 32-bit integer")
         }
-        for element in concern {
-            let name = element.name.string
-            let path = "WriteConcernOptions.\(name)"
-            switch name {
-            case "w":
-                switch element.value {
-                case .null, .undefined: break
-                case .string(let mode): wanted = .mode(mode.string)
-                case .document: wanted = .tags
-                case let number where number.isNumber:
-                    guard let nodes = number.numericDouble, (0...50).contains(nodes) else {
-                        throw QueryError(
-                            .failedToParse,
-                            "w has to be a non-negative number and not greater than 50; found: \(number)")
-                    }
-                    wanted = .nodes(Int64(nodes))
-                case let other:
-                    throw QueryError(
-                        .failedToParse, "w has to be a number, string, or object; found: \(other.type.alias)")
-                }
-            case "j", "fsync":
-                let kind = CommandField.Kind.flag
-                guard kind.accepts(element.type) else { throw kind.refusal(of: element.type, in: path) }
-            case "wtimeout", "getLastError", "wElectionId", "wOpTime", "provenance": break
-            default: throw CommandFields.unknown(path)
+        switch concern["w"] ?? .null {
+        case .null, .undefined: break
+        case .string(let mode): wanted = .mode(mode.string)
+        case .document(let tags) where !tags.isEmpty && tags.allSatisfy(\.type.isNumber): wanted = .tags
+        case let other:
+            guard let nodes = other.nearestCount, (0...50).contains(nodes), other.numericDouble?.isNaN == false else {
+                throw QueryError(
+                    .failedToParse,
+                    "w has to be a number from 0 to 50, a string, or tags with numbers; found: \(brief: other)")
             }
+            wanted = .nodes(nodes)
         }
     }
 
