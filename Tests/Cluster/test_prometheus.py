@@ -103,6 +103,7 @@ def test_prometheus_scrapes_a_closed_cluster_and_every_panel_has_data(closed, tm
 
     cairn("import", "-", "--to", "hill.stones", input=b'{"text": "granite"}\n' * 200_000)
     cairn("run", "admin", "fsync")
+    cairn("backup", "create", tmp_path / "backups")
     panels = json.loads((MONITORING / "grafana.json").read_text())["panels"]
     empty = [
         panel["targets"][0]["expr"].replace("$cluster", "hill").replace("$__rate_interval", "1m") for panel in panels
