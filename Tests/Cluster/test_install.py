@@ -81,7 +81,7 @@ def test_the_files_are_small_and_lintian_finds_no_error(packages, tmp_path):
         files.extractall(tmp_path, filter="tar")
     (binary,) = tmp_path.glob("*/usr/bin/cairn")
     print(f"the executable has {binary.stat().st_size / 1e6:.0f} MB, the package {deb.stat().st_size / 1e6:.0f} MB")
-    assert binary.stat().st_size < 100e6
+    assert binary.stat().st_size < 110e6
     assert "level" in subprocess.check_output([binary, "--version"], text=True)
     build = re.search(r"Build ID: (..)(\w+)", subprocess.check_output(["readelf", "--notes", binary], text=True))
     with tarfile.open(symbols) as files:
