@@ -25,7 +25,9 @@ struct EventMaker: Sendable {
     private let filtersDocuments: Bool
 
     init(_ options: StreamOptions, _ pipeline: Pipeline, level: Level) throws(QueryError) {
-        (self.options, self.pipeline, hasTimesInTokens) = (options, pipeline, level >= .safeguards)
+        (self.options, self.pipeline) = (options, pipeline)
+        // A node may hear of the level after its client has. Tokens without a time would sort before the last one.
+        hasTimesInTokens = level >= .safeguards || options.startHasTime
         let leading = try pipeline.leading().filter
         // An expression may draw lots, so it is asked once.
         filter = leading.hasExpression ? .all : leading

@@ -21,6 +21,8 @@ struct StreamOptions: Sendable {
     private(set) var shape = Shape()
     /// Nil when it begins at the present.
     private(set) var start: ResumeToken?
+    /// Whether the client's token begins with a time, so that the cluster is known to read such tokens.
+    private(set) var startHasTime = false
     private(set) var stages: [Document]
     private(set) var splitsLargeEvents = false
 
@@ -91,6 +93,7 @@ struct StreamOptions: Sendable {
         case "resumeAfter", "startAfter":
             guard let token = value.asDocument else { throw wrong("object") }
             start = try ResumeToken(parsing: token)
+            startHasTime = token["_data"]?.stringValue?.hasPrefix("82") == true
             guard name == "startAfter" || start?.part != ResumeToken.invalidate else {
                 throw QueryError(.invalidResumeToken, "'resumeAfter' cannot go on from an invalidate: use 'startAfter'")
             }
