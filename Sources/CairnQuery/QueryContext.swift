@@ -14,6 +14,8 @@ public struct QueryContext: Sendable {
     public var keepsEmptyTimestamps = false
     /// The key patterns of the collection's indexes; see ``SortSpecification/breakingTies(as:)``.
     public var indexKeys: [Document] = []
+    /// Whether the collection keeps the order of insertion, in which sorts then leave equal documents.
+    public var hasBirths = false
     /// The command's `let`, already evaluated.
     public var variables: [(name: String, value: Value)]
     /// Seeds `$rand`, `$sample` and `$sampleRate`: the query engine has no randomness of its own.

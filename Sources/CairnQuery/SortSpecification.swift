@@ -18,7 +18,10 @@ public struct SortSpecification: Sendable {
     /// How strings are compared; nil for by their bytes.
     public let collation: Collation?
 
-    private var tiesDescend = false
+    /// Whether documents that are equal to the order come in falling order of their `_id`s or births.
+    public private(set) var tiesDescend = false
+    /// Whether such documents are told apart by their ranks (``RankedDocument``), and not by their `_id`s.
+    public var ranksTies = false
 
     /// - Throws: code 15974 and its neighbours for what is no sort order.
     public init(parsing document: Document, collation: Collation? = nil) throws(QueryError) {
@@ -125,23 +128,27 @@ public struct SortSpecification: Sendable {
 
     /// The order for a collection with indexes of these key patterns.
     ///
-    /// An index that is read backwards gives equal documents by falling `_id`. Where one has the first field, they
-    /// come so from memory as well, whichever plan is taken.
-    public func breakingTies(as indexKeys: @autoclosure () -> [Document]) -> SortSpecification {
-        guard let first = parts.first, first.isDescending else { return self }
+    /// An index that is read backwards gives equal documents in the reverse order of their records. Where one has the
+    /// first field, they come so from memory as well, whichever plan is taken.
+    public func breakingTies(as indexKeys: @autoclosure () -> [Document], byRank: Bool = false) -> SortSpecification {
         var order = self
+        order.ranksTies = byRank
+        guard let first = parts.first, first.isDescending else { return order }
         order.tiesDescend = indexKeys().contains { key in
             key.contains(first.path.string) || key.first?.name.utf8.last == UInt8(ascii: "*")
         }
         return order
     }
 
-    /// As ``sortKey(of:)``, but documents that are equal to the order are told apart by their `_id`, which is the
-    /// order in which a scan finds them. So they come the same way from several groups as from one, and who pages
-    /// through them sees each once.
+    /// As ``sortKey(of:)``, but documents that are equal to the order are told apart. So they come the same way from
+    /// several groups as from one, and who pages through them sees each once.
+    ///
+    /// - Parameter document: an encoded ``RankedDocument`` if it ``ranksTies``.
     public func totalKey(of document: Document) throws(QueryError) -> [UInt8] {
         var bytes = try sortKey(of: document)
-        if let id = document["_id"] {
+        if ranksTies {
+            bytes += RankedDocument.rank(in: document)
+        } else if let id = document["_id"] {
             KeyEncoding.append(id, descending: tiesDescend, to: &bytes)
         }
         return bytes

@@ -71,10 +71,10 @@ public final class Router {
         aggregation = Aggregation(
             catalog: catalog, cursors: cursors, reader: reader, pipelines: pipelines, reports: reports,
             streams: streams, writes: writes, lets: lets)
-        definitions = Definitions(catalog: catalog, reports: reports)
         listings = Listings(catalog: catalog, cursors: cursors, reports: reports, virtual: virtual)
         copier = Copier(
             catalog: catalog, reader: reader, pipelines: pipelines, writes: writes, builds: IndexBuildTable())
+        definitions = Definitions(catalog: catalog, reports: reports, copier: copier)
         indexes = Indexes(catalog: catalog, copier: copier)
         backups = Backups(catalog, cursors, snapshots)
         upkeep = CatalogUpkeep(catalog)

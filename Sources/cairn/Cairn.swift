@@ -21,6 +21,7 @@ struct Cairn: AsyncParsableCommand {
         subcommands: [
             Serve.self, Route.self, Status.self, Bench.self, Inspect.self, Key.self, NodeCommand.self, Leader.self,
             ClusterCommand.self, Recover.self, UserCommand.self, CertificateCommand.self, Watch.self,
-            Find.self, Run.self, Import.self, Export.self, BackupCommand.self, RestoreCommand.self, Migrate.self,
+            Find.self, Run.self, Import.self, Export.self, Convert.self, BackupCommand.self, RestoreCommand.self,
+            Migrate.self,
         ])
 }

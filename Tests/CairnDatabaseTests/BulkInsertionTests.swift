@@ -9,7 +9,7 @@ import Testing
         let group = try TestGroup()
         group.options.changeCostAtOnce = GroupDatabaseOptions().changeCostAtOnce
         try group.reopen()
-        try group.start(isClustered: true)
+        try group.start()
         try group.insert(["_id": 150])
         try group.engine.flush()
         try group.insert(["_id": 95], ["_id": 96], ["_id": 299])

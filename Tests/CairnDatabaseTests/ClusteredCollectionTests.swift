@@ -10,7 +10,7 @@ import Testing
     /// A leader with documents 0 to 99, n = _id modulo 10.
     private func makeGroup() throws -> TestGroup {
         let group = try TestGroup()
-        try group.start(isClustered: true)
+        try group.start(layout: .byID)
         let documents = (0..<100).map { (number: Int) -> Document in
             let id: Int = number * 37 % 100
             return ["_id": Value(id), "n": Value(number % 10)]
@@ -63,7 +63,7 @@ import Testing
 
     @Test func typesComeInTheirOrder() throws {
         let group = try TestGroup()
-        try group.start(isClustered: true)
+        try group.start(layout: .byID)
         let ids: [Value] = [.bool(true), "b", 2.5, ["x": 1], "a", 1, .date(milliseconds: 4), .null]
         for id in ids { try group.insert(["_id": id]) }
         #expect(

@@ -27,7 +27,7 @@ import Testing
     }
 
     private func covered(_ index: IndexState, _ document: Document, _ needs: Set<String>) throws -> Document? {
-        let record = KeySpace.recordKey(TestGroup.collection, id: document["_id"]!)
+        let record = KeySpace.idKey(TestGroup.collection, id: document["_id"]!)
         let entries = try index.entries(of: document, record: record, bytesMax: 10_000).entries
         #expect(entries.count == 1)
         return try #require(Covering(index, needs: needs)).document(
@@ -200,7 +200,8 @@ import Testing
         for id in 0..<20 { try group.insert(["_id": Value(id), "a": Value(id % 4), "pad": pad]) }
         let pipeline: Document = ["pipeline": [["$group": ["_id": "$a", "n": ["$sum": 1]]], ["$sort": ["_id": 1]]]]
         #expect(try isCovered(group, "aggregate", pipeline) == (padding > 1_000))
-        #expect(try isCovered(group, "find", ["projection": ["a": 1]]) == (padding > 1_000))
+        // It would show the index's order.
+        #expect(try !isCovered(group, "find", ["projection": ["a": 1]]))
         #expect(try group.run(group.request(.aggregate, pipeline)).documents.map { $0["n"] } == [5, 5, 5, 5])
     }
 

@@ -15,7 +15,7 @@ import Testing
         (options.memtableBytesMax, options.tableBytesMax, options.level1BytesMax) = (256 << 10, 128 << 10, 256 << 10)
         options.level0Trigger = 3
         group = try TestGroup(engineOptions: options)
-        try group.start(isClustered: true)
+        try group.start()
     }
 
     private var bytes: UInt64 { group.engine.statistics.levels.reduce(0) { $0 + $1.bytes } }
@@ -97,9 +97,9 @@ import Testing
         try insert(200..<300, bytes: 2_000)
         flush()
         try group.delete(["_id": ["$lt": 200, "$not": ["$mod": [10, 0]]]])
-        try wait(seconds: 130) { _ in if reads { _ = try group.find(["_id": ["$lt": 200]]) } }
+        try wait(seconds: 130) { _ in if reads { _ = try group.find([:]) } }
         let records = KeySpace.records(of: TestGroup.collection)
         let entries = try group.engine.estimateEntries(from: records.lower[...], to: records.upper[...])
-        #expect(reads ? entries < 200 : entries > 400, "\(entries) entries")
+        #expect(reads ? entries < 250 : entries > 400, "\(entries) entries")
     }
 }

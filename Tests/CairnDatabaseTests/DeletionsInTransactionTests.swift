@@ -16,7 +16,7 @@ import Testing
         // Less than 512 deletions count for.
         group.options.documentsReadAtOnce = 100
         try group.reopen()
-        try group.start([.on(1, ["v": 1])], isClustered: true)
+        try group.start([.on(1, ["v": 1])])
         group.database.record(.safeguards)
         try group.run(group.request(.insert, [:], (0..<Self.count).map { ["_id": Value($0), "v": Value($0)] }))
     }

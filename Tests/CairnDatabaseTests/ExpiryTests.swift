@@ -35,7 +35,7 @@ import Testing
 
     @Test func documentsOfAClusteredCollectionGoByTheirID() throws {
         let group = try TestGroup()
-        try group.start([.on(1, ["n": 1])], isClustered: true)
+        try group.start([.on(1, ["n": 1])], layout: .byID)
         group.descriptor.options = [
             "clusteredIndex": ["key": ["_id": 1], "unique": true], "expireAfterSeconds": .int64(5),
         ]

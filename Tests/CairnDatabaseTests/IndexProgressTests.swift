@@ -10,7 +10,7 @@ import Testing
         var options = EngineOptions()
         (options.blockBytes, options.tableBytesMax, options.compression) = (1 << 10, 64 << 10, .none)
         let group = try TestGroup(engineOptions: options)
-        try group.start([.on(1, ["text": 1])], isClustered: true)
+        try group.start([.on(1, ["text": 1])])
         let text = Value.string(BSONString(String(repeating: "x", count: 500)))
         for first in 0..<2 {
             let ids = stride(from: first, to: 1_000, by: 2)

@@ -25,7 +25,7 @@ import Testing
         func entry(_ value: Value, descending: Bool) -> String {
             var key = KeySpace.prefix(CollectionID(3), IndexID(2))
             KeyEncoding.append(value, descending: descending, to: &key)
-            key += KeySpace.recordKey(CollectionID(3), id: 1).dropFirst(KeySpace.prefixBytes)
+            key += KeySpace.idKey(CollectionID(3), id: 1).dropFirst(KeySpace.prefixBytes)
             return KeyDescription.text(of: key[...])
         }
         #expect(entry(.null, descending: false).contains("index 2 (null) slot"))
@@ -35,7 +35,7 @@ import Testing
 
     @Test func recordKeysShowCollectionSlotAndID() {
         for (value, text) in Self.values {
-            let key = KeySpace.recordKey(CollectionID(9), id: value)
+            let key = KeySpace.idKey(CollectionID(9), id: value)
             let slot = KeySpace.slot(ofRecord: key[...])
             #expect(KeyDescription.text(of: key[...]) == "collection 9 slot \(slot) _id \(text)")
         }
@@ -48,7 +48,7 @@ import Testing
                     var key = KeySpace.prefix(CollectionID(3), IndexID(2))
                     KeyEncoding.append(first, descending: directions[0], to: &key)
                     KeyEncoding.append(second, descending: directions[1], to: &key)
-                    let record = KeySpace.recordKey(CollectionID(3), id: .string("id"))
+                    let record = KeySpace.idKey(CollectionID(3), id: .string("id"))
                     key += record.dropFirst(KeySpace.prefixBytes)
                     let slot = KeySpace.slot(ofRecord: record[...])
                     #expect(
@@ -79,7 +79,7 @@ import Testing
 
     @Test func aLogEntryShowsItsOperations() throws {
         var batch = WriteBatch()
-        batch.put(KeySpace.recordKey(CollectionID(1), id: 5), "xyz".utf8)
+        batch.put(KeySpace.idKey(CollectionID(1), id: 5), "xyz".utf8)
         batch.delete(SystemKey.appliedTerm.bytes)
         let payload = ProposalPayload(version: Version(8), ceiling: Version(7), touchesCatalog: false, batch: batch)
         let lines = ProposalDescription.lines(of: payload.encoded()[...], showsKeys: true)

@@ -45,8 +45,11 @@ import Testing
         let index = try #require(group.database.catalog[TestGroup.collection]?.indexes.first)
         let covering = try #require(Covering(index, needs: ["_id", "a"]))
         #expect(covering.document(key: iterator.key, value: iterator.value) == ["_id": 1, "a": "x"])
+        try iterator.next()
+        #expect(hex(iterator.key) == example["_id key"])
+        #expect(hex(iterator.value) == example["_id value"])
         let payload = try #require(group.log.last?.payload)
         #expect(hex(payload) == example["payload"])
-        #expect(try ProposalPayload(decoding: payload[...]).batch.count == 3)
+        #expect(try ProposalPayload(decoding: payload[...]).batch.count == 4)
     }
 }

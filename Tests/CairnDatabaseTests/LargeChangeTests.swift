@@ -166,7 +166,7 @@ import Testing
     @Test func F04_entriesOfWhatACopyDeletesAreWorkedOutElsewhere() throws {
         for id in 0..<6 { try group.insert(["_id": Value(id), "tags": tags(0..<1 + id % 2 * 30)]) }
         let keys: [Document] = (0..<6).map {
-            let record = KeySpace.recordKey(TestGroup.collection, id: Value($0))
+            let record = KeySpace.idKey(TestGroup.collection, id: Value($0))
             return ["k": .binary(Binary(Array(record.dropFirst(KeySpace.prefixBytes))))]
         }
         let request = group.request(.adopt, ["share": "keys"], keys, session: .test(1, 1))

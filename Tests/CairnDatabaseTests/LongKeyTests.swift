@@ -17,7 +17,7 @@ import Testing
     @Test(arguments: [["a": 1], ["a": -1, "n": 1], ["a": "hashed"], ["$**": 1]] as [Document])
     func anIndexOfLongValuesFindsWhatAScanFinds(key: Document) throws {
         let group = try TestGroup()
-        try group.start([.on(1, key)], isClustered: true)
+        try group.start([.on(1, key)])
         for (n, value) in Self.values.enumerated() {
             #expect(try group.insert(["_id": value, "a": value, "n": Value(n)])["n"] == 1)
         }

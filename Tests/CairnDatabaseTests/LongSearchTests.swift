@@ -16,7 +16,7 @@ import Testing
         var options = GroupDatabaseOptions()
         (options.stepsAtOnce, options.writeStepsMax) = (1_000, 8_000)
         group = try TestGroup(options: options)
-        try group.start(isClustered: true)
+        try group.start()
         try group.run(group.request(.insert, [:], (0..<Self.count).map { ["_id": Value($0), "n": Value($0)] }))
     }
 

@@ -180,25 +180,25 @@ import Testing
             .session(high: 1 << 60, low: 77), .ceiling, .appliedTerm, .appliedConfiguration,
         ]
         for key in keys { #expect(SystemKey(key.bytes[...]) == key) }
-        #expect(SystemKey(KeySpace.recordKey(CollectionID(1), id: 1)[...]) == nil)
+        #expect(SystemKey(KeySpace.idKey(CollectionID(1), id: 1)[...]) == nil)
     }
 
     @Test func C24_valuesThatCompareEqualShareSlotAndKey() throws {
         let ones: [Value] = [.int32(1), .int64(1), .double(1), .decimal128(Decimal128(1 as Int64))]
-        let keys = Set(ones.map { KeySpace.recordKey(CollectionID(1), id: $0) })
+        let keys = Set(ones.map { KeySpace.idKey(CollectionID(1), id: $0) })
         #expect(keys.count == 1)
         #expect(Set(ones.map { HashSlot.slot(of: $0) }).count == 1)
-        #expect(KeySpace.recordKey(CollectionID(1), id: .double(-0.0)) == KeySpace.recordKey(CollectionID(1), id: 0))
+        #expect(KeySpace.idKey(CollectionID(1), id: .double(-0.0)) == KeySpace.idKey(CollectionID(1), id: 0))
         let order: Value = ["a": 1, "b": 2]
         let other: Value = ["b": 2, "a": 1]
-        #expect(KeySpace.recordKey(CollectionID(1), id: order) != KeySpace.recordKey(CollectionID(1), id: other))
+        #expect(KeySpace.idKey(CollectionID(1), id: order) != KeySpace.idKey(CollectionID(1), id: other))
     }
 
     @Test func entryLeadsBackToItsRecord() throws {
         let index = try IndexState(
             .on(2, ["a": 1, "b": -1]), of: CollectionID(8), flags: [], readySince: Version(rawValue: 1))
         let document: Document = ["_id": "key", "a": [1, "x", nil], "b": 2.5]
-        let record = KeySpace.recordKey(CollectionID(8), id: "key")
+        let record = KeySpace.idKey(CollectionID(8), id: "key")
         let (entries, isMultikey) = try index.entries(of: document, record: record, bytesMax: 1_000)
         #expect(entries.count == 3)
         #expect(isMultikey)

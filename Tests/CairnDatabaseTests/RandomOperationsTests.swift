@@ -98,7 +98,8 @@ struct Workload {
         let plain = try TestGroup(seed: seed)
         let indexed = try TestGroup(seed: seed + 100)
         try plain.start()
-        try indexed.start(seed % 2 == 0 ? Self.indexes : [], isClustered: seed % 3 > 0)
+        try indexed.start(
+            seed % 2 == 0 ? Self.indexes : [], layout: [.bySlot, .byID, .byBirth, .byBirth][Int(seed / 2 % 4)])
         for step in 0..<300 {
             if seed % 2 == 1, step == 100 {
                 for index in Self.indexes {
@@ -151,7 +152,7 @@ struct Workload {
         // The reference: hashes after each entry.
         var workload = Workload(seed: seed)
         let reference = try TestGroup(seed: seed)
-        try reference.start(Self.indexes, isClustered: seed == 2)
+        try reference.start(Self.indexes, layout: seed == 2 ? .byID : .byBirth)
         var hashes: [UInt64: UInt64] = [reference.database.appliedIndex: try reference.database.contentHash()]
         for step in 0..<60 {
             let (operation, statement) = workload.write()

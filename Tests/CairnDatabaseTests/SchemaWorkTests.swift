@@ -13,7 +13,7 @@ import Testing
         var options = EngineOptions()
         (options.blockBytes, options.compression) = (1 << 10, .none)
         group = try TestGroup(engineOptions: options)
-        try group.start(isClustered: true)
+        try group.start()
     }
 
     private func fill(_ ids: Range<Int>) throws {

@@ -247,7 +247,7 @@ import Testing
         try group.finish(group.request(.insert, [:], [large(1)]))
         let payload = try #require(group.log.last).payload
         let lines = ProposalDescription.lines(of: payload[...], showsKeys: true)
-        #expect(lines[0].contains("earlier pieces") && lines.contains { $0.hasPrefix("put collection 100 slot") })
+        #expect(lines[0].contains("earlier pieces") && lines.contains { $0.hasPrefix("put collection 100 birth") })
         #expect(throws: DatabaseError.self) { try group.database.decode(payload[...]) }
 
         let follower = try TestGroup(options: group.options)

@@ -164,15 +164,15 @@ final class TestGroup {
 
     var epoch: UInt64 = 1
     var descriptor = CollectionDescriptor(
-        id: TestGroup.collection, uuid: [UInt8](repeating: 7, count: 16), database: "db", name: "c",
+        id: TestGroup.collection, uuid: [UInt8](repeating: 7, count: 16), database: "db", name: "c", layout: .byBirth,
         chunks: [Chunk(.all, group: 1)])
 
     /// Makes a leader with an empty collection that has these indexes.
-    func start(_ indexes: [IndexDescriptor] = [], isClustered: Bool = false, validator: Document? = nil) throws {
+    func start(_ indexes: [IndexDescriptor] = [], layout: RecordLayout = .byBirth, validator: Document? = nil) throws {
         try lead()
-        if isClustered {
+        if layout != descriptor.layout {
             descriptor = CollectionDescriptor(
-                id: descriptor.id, uuid: descriptor.uuid, database: "db", name: "c", isClustered: true,
+                id: descriptor.id, uuid: descriptor.uuid, database: "db", name: "c", layout: layout,
                 chunks: descriptor.chunks)
         }
         descriptor.indexes = indexes

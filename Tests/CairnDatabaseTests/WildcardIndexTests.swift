@@ -103,12 +103,12 @@ import Testing
         #expect(try excluded.plan(["a.c": "t1"]).index == "w")
         #expect(try excluded.plan(["a": ["$exists": true]]).stage == "COLLSCAN")
         #expect(try excluded.ids(["a.c": "t1"]).count == 10)
-        #expect(try excluded.plan(["_id": ["$gt": 5]]).index == "w")
+        #expect(try excluded.plan(["_id.a": 5]).index == "w")
         try excluded.validate()
     }
 
     private static let refused: [(key: Document, projection: Document?, code: Int32)] = [
-        (["$**": 1, "a": 1], nil, 238), (["$**": "hashed"], nil, 67), (["a.$**": 1], ["b": 1], 9), (["$**": 1], [:], 9),
+        (["$**": 1, "a": 1], nil, 67), (["$**": "hashed"], nil, 67), (["a.$**": 1], ["b": 1], 9), (["$**": 1], [:], 9),
         (["$**": 1], ["a": 1, "b": 0], 9), (["a": 1], ["a": 1], 2), (["$**": 0], nil, 67),
     ]
 

@@ -22,7 +22,6 @@ import Testing
     /// Router 0 has the transaction open, and it has changed every document.
     init() async throws {
         cluster = try TestCluster(groups: 3, routers: 2)
-        for router in cluster.routers { router.level = .safeguards }
         for group in cluster.groups.values { group.replica.clusterLevel = .safeguards }
         try await cluster.ok(["create": "c", "placement": "spread"])
         _ = try await cluster.insert("c", (0..<Self.count).map { ["_id": .int64(Int64($0)), "n": 0] })

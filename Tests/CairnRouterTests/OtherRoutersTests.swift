@@ -14,7 +14,6 @@ import Testing
         var options = RouterOptions()
         (options.shardAtBytes, options.sharedChangeBytes) = (.max, 1 << 10)
         cluster = try TestCluster(groups: 3, routers: 2, options: options)
-        for router in cluster.routers { router.level = .safeguards }
         for group in cluster.groups.values { group.replica.clusterLevel = .safeguards }
         _ = try await cluster.runTogether([]) { [cluster] in
             for (_, group) in cluster.groups.sorted(by: { $0.key < $1.key }) { group.replica.tick() }

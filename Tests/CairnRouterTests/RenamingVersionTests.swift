@@ -16,7 +16,6 @@ import Testing
 
     init() async throws {
         cluster = try TestCluster(groups: 3, routers: 2)
-        for router in cluster.routers { router.level = .safeguards }
         for group in cluster.groups.values { group.replica.clusterLevel = .safeguards }
         try await cluster.ok(["create": "everywhere", "placement": "spread"])
     }

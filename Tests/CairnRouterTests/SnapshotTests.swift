@@ -15,7 +15,6 @@ import Testing
 
     init() async throws {
         cluster = try TestCluster(groups: 3, routers: 2)
-        for router in cluster.routers { router.level = .safeguards }
         for group in cluster.groups.values { group.replica.clusterLevel = .safeguards }
         for number in 0..<24 {
             var owner = 0

@@ -14,7 +14,6 @@ import Testing
 
     init() async throws {
         cluster = try TestCluster(groups: 3, routers: 2)
-        for router in cluster.routers { router.level = .safeguards }
         for group in cluster.groups.values { group.replica.clusterLevel = .safeguards }
         try await tick()
         try await cluster.ok(["create": "c", "placement": "single"])

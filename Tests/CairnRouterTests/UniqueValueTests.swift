@@ -12,7 +12,6 @@ import Testing
 
     init() async throws {
         cluster = try TestCluster(groups: 3)
-        for router in cluster.routers { router.level = .safeguards }
         for group in cluster.groups.values { group.replica.clusterLevel = .safeguards }
         try await cluster.ok(["create": "locks", "placement": "single"])
         try await cluster.ok(["createIndexes": "locks", "indexes": [["key": ["k": 1], "name": "k", "unique": true]]])

@@ -50,8 +50,10 @@ import Testing
             .appending(path: "../../Sources/cairn/Cairn.docc/Compatibility.md")
         let text = try String(contentsOf: page, encoding: .utf8)
         let section = try #require(text.components(separatedBy: "\n## ").first { $0.hasPrefix("Commands\n") })
-        let known = section.split(separator: "\n").filter { $0.hasPrefix("| `") && !$0.contains("| not known") }
-        let names = Set(known.map { String($0.split(separator: "`")[1]) })
+        let known = section.split(separator: /\n(?! )/).filter {
+            $0.hasPrefix("| `") || $0.hasPrefix("- ") && !$0.hasPrefix("- Not known")
+        }
+        let names = Set(known.flatMap { $0.matches(of: /`(\w+)`/).map { String($0.1) } })
         #expect(Set(names.compactMap { CommandTable()[BSONString($0)]?.name }) == Set(Self.declared.map(\.name)))
         #expect(names.allSatisfy { CommandTable()[BSONString($0)] != nil })
     }

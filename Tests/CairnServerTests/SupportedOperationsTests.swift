@@ -55,7 +55,10 @@ struct SupportedOperationsTests {
             ("Window functions of $setWindowFields", "window functions", "", windowFunction),
             ("Query operators", "filters", "", filter),
             ("Update operators", "updates", "Pipelines as updates are supported as well.", update),
-            ("Projection operators of find", "projections", "`$positional` stands for `array.$`.", projection),
+            (
+                "Projection operators of find", "projections",
+                "`$positional` stands for `array.$`. `$meta` has `recordId` and `sortKey`.", projection
+            ),
         ]
         var text = ""
         for section in sections {
@@ -63,8 +66,12 @@ struct SupportedOperationsTests {
             let count = judged.filter { $0.1 == .supported }.count
             text += "## \(section.title)\n\n\(count) of \(judged.count) are supported."
             if !section.about.isEmpty { text += " " + section.about }
-            text += "\n\n| Name | |\n|---|---|\n"
-            for (name, support) in judged { text += "| `\(name)` | \(support.text) |\n" }
+            text += "\n\n"
+            var listed: [Support] = []
+            for support in [.supported] + judged.map(\.1) where !listed.contains(support) {
+                listed.append(support)
+                text += item(support.text, judged.filter { $0.1 == support }.map(\.0))
+            }
             text += "\n"
             if section.key == "commands" {
                 let own = CommandTable().commands.filter { !names[section.key, default: []].contains($0.name) }
@@ -78,6 +85,16 @@ struct SupportedOperationsTests {
         return text.trimmingCharacters(in: .newlines) + "\n"
     }
 
+    /// An item of a list, in lines of 120 columns.
+    private static func item(_ label: String, _ names: [String]) -> String {
+        var lines = ["- \(label):"]
+        for word in names.map({ "`\($0)`" }).joined(separator: ", ").split(separator: " ") {
+            if lines[lines.count - 1].count + word.count >= 120 { lines.append(" ") }
+            lines[lines.count - 1] += " " + word
+        }
+        return lines.joined(separator: "\n") + "\n"
+    }
+
     // MARK: - Asking
 
     enum Support: Equatable {
@@ -88,9 +105,9 @@ struct SupportedOperationsTests {
 
         var text: String {
             switch self {
-            case .supported: "supported"
-            case .refused(let code, let reason): "refused, code \(code): \(reason.replacing("|", with: "\\|"))"
-            case .unknown(let code): "not known, code \(code)"
+            case .supported: "Supported"
+            case .refused(let code, let reason): "Refused with code \(code) (\(reason))"
+            case .unknown(let code): "Not known, code \(code)"
             }
         }
     }
@@ -107,7 +124,7 @@ struct SupportedOperationsTests {
     /// Operands of many shapes; a name whose parser takes one, or complains of its shape, is known.
     private static let operands: [Value] = [
         .int32(1), .string("a"), .string("$a"), .bool(true), .document([:]), .array([]), .document(["a": 1]),
-        .array([1]),
+        .array([1]), .string("recordId"),
         .array([1, 2]), .array(["$a", "$b"]), .array([["a": 1]]), .array([1, 2, 3]), .null,
     ]
 
@@ -178,7 +195,7 @@ struct SupportedOperationsTests {
             }
         }
         return judge(unknown: { $0.code == .invalidPipelineOperator }) { (operand) throws(QueryError) in
-            _ = try Projection(parsing: ["f": .document(Document([(name, operand)]))])
+            _ = try Projection(parsing: ["f": .document(Document([(name, operand)]))], allowsMetadata: true)
         }
     }
 }

@@ -67,7 +67,7 @@ import Testing
         let second = try await back([["": 1], ["_id": 3, "v": 1]], at: 2, over: first, in: repository)
         let third = try await back([["": 3], ["": 1], ["_id": 4, "v": 2]], at: 3, over: second, in: repository)
         #expect(
-            try await third.documents(in: repository) == [
+            try await third.documents(in: repository).documents == [
                 ["_id": 3, "v": 1], ["_id": 1, "v": 0], ["_id": 4, "v": 2],
             ])
         let dangling = try await back([["": 7]], at: 4, over: third, in: repository)

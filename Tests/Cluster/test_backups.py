@@ -83,7 +83,8 @@ def test_the_first_format_is_restored(single, shell, tmp_path):
     client.today.people.delete_one({"_id": 2})
     client.today.people.update_one({"_id": 3}, {"$push": {"tags": "archived"}})
     client.today.empty.rename("renamed")
-    assert contents(client.then) == contents(client.today)
+    # Its collections had the order of `_id`.
+    assert contents(client.then, in_order=False) == contents(client.today, in_order=False)
 
 
 def test_a_later_backup_writes_what_has_changed_and_each_is_restored_as_it_was(cluster, source, shell, place):

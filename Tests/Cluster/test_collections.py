@@ -56,7 +56,7 @@ def test_keys_instead_of_documents(db, stones):
 
 def test_record_ids(db, stones):
     found = list(stones.find({}, {"a": 1}, show_record_id=True))
-    assert len({bytes(d["$recordId"]) for d in found}) == 100
+    assert len({d["$recordId"] for d in found}) == 100
     in_order = list(stones.find({"a": 4}, {"b": 1, "_id": 0}, show_record_id=True).sort("b", 1))
     assert [d["b"] for d in in_order] == list(range(10))
     assert all(set(d) == {"b", "$recordId"} for d in in_order)

@@ -30,7 +30,8 @@ def test_answers_are_those_of_mongodb(db, mongodb, placement):
     wrong, excused, codes = [], collections.Counter(), collections.Counter()
     for seed in range(first, first + CASES // CASES_OF_A_SEED):
         cases = Cases(seed)
-        documents, indexes = [cases.document(number) for number in range(8)], cases.some(cases.index, most=2)
+        documents = [cases.document(number) for number in cases.sample(range(8), 8)]
+        indexes = cases.some(cases.index, most=2)
         for number in range(CASES_OF_A_SEED):
             with_events = number % 4 == 0
             found = judge.difference(Case(documents, indexes, cases.command()), with_events)

@@ -7,6 +7,7 @@ import pytest
 from bson import Binary, Decimal128, Int64, Timestamp
 from closed import code
 from judge.comparison import same
+from pymongo.errors import OperationFailure
 
 NAN, INFINITY, D = float("nan"), float("inf"), Decimal128
 CASELESS = {"locale": "en", "strength": 2}
@@ -223,3 +224,80 @@ def test_a_resume_token_begins_with_its_time_and_one_without_still_resumes(db):
     for token in (text, text[18:]):
         with db.c.watch(resume_after={"_data": token}) as stream:
             assert stream.next()["documentKey"] == {"_id": 2}
+
+
+def test_an_index_becomes_unique_in_two_steps(collection):
+    db = collection.database
+
+    def change(dry_run=False, **fields):
+        return db.command("collMod", "c", index={"name": "a_1", **fields}, dryRun=dry_run)
+
+    collection.insert_many(numbered({"a": a} for a in [1, 1, [2, 3], 3, 4]))
+    collection.create_index("a")
+    assert code(lambda: change(unique=True)) == code(lambda: change(prepareUnique=True, hidden=True)) == 72
+    assert change(prepareUnique=True)["prepareUnique_new"] is True
+    assert collection.index_information()["a_1"]["prepareUnique"] is True
+    assert code(lambda: collection.insert_one({"a": 4})) == 11000
+    assert collection.update_one({"_id": 0}, {"$set": {"b": 1}}).modified_count == 1
+    with pytest.raises(OperationFailure) as refusal:
+        change(unique=True)
+    assert (refusal.value.code, refusal.value.details["violations"]) == (359, [{"ids": [0, 1]}, {"ids": [2, 3]}])
+    collection.delete_many({"_id": {"$in": [1, 3]}})
+    change(unique=True, dry_run=True)
+    assert "unique" not in collection.index_information()["a_1"]
+    assert change(unique=True)["unique_new"] is True
+    assert collection.index_information()["a_1"] == {"v": 2, "key": [("a", 1)], "unique": True}
+    assert code(lambda: collection.insert_one({"a": 2})) == 11000
+    assert change(forceNonUnique=True)["forceNonUnique_new"] is True
+    collection.insert_one({"a": 2})
+
+
+@pytest.mark.parametrize("key", [{"a": 1, "b.$**": 1}, {"a": -1, "b.$**": -1, "c": 1}, {"b.$**": 1, "a": 1}])
+def test_a_compound_wildcard_index_finds_what_a_scan_does(collection, key):
+    inner = [{}, {"b": 1}, {"b": {"x": 1}}, {"b": {"x": [1, 2], "y": {"z": 2}}}, {"b": [{"x": 3}]}]
+    collection.insert_many(numbered({**a, **b} for a in [{}, {"a": 1}, {"a": 2}, {"a": {"k": [1]}}] for b in inner))
+    collection.create_index(list(key.items()), name="i")
+    collection.update_one({"_id": 7}, {"$set": {"a": 2}})
+    for a in [1, None, {"$in": [1, 2]}, {"$gt": 1}]:
+        for b in [{"b.x": 1}, {"b.x": {"$gte": 2}}, {"b.y": {"$exists": True}}] + [{}] * (next(iter(key)) == "a"):
+            query = {"a": a, **b}
+            assert "IXSCAN" in str(collection.find(query).explain()["queryPlanner"])
+            found, scanned = (collection.find(query, hint=hint, sort=[("_id", 1)]) for hint in ("i", [("$natural", 1)]))
+            assert list(found) == list(scanned), query
+    assert code(lambda: collection.insert_one({"a": [1]})) == 7246301
+    assert collection.database.command("validate", "c")["valid"]
+
+
+@pytest.mark.parametrize(
+    ("key", "projection", "expected"),
+    [
+        ({"a": 1, "$**": 1}, None, 67),
+        ({"a": 1, "$**": 1}, {"b": 0}, 7246209),
+        ({"a": 1, "$**": 1}, {"a.x": 0}, 7246209),
+        ({"a": 1, "$**": 1}, {"a": 1}, 7246208),
+        ({"a.b": 1, "a.$**": 1}, None, 7246204),
+        ({"a.$**": 1, "b.$**": 1}, None, 7246201),
+        ({"a": "hashed", "b.$**": 1}, None, 67),
+    ],
+)
+def test_a_wildcard_leaves_out_the_other_fields_of_its_index(db, key, projection, expected):
+    options = {"wildcardProjection": projection} if projection else {}
+    assert code(lambda: db.c.create_index(list(key.items()), **options)) == expected
+
+
+def test_an_array_at_a_position_of_another_is_not_parallel_to_it(collection):
+    collection.create_index([("a.y", 1), ("a.0.x", 1)], name="i")
+    collection.insert_one({"_id": 1, "a": [{"x": [1, 2], "y": 3}, {"y": 4}]})
+    assert collection.count_documents({"a.y": 4, "a.0.x": 2}, hint="i") == 1
+    assert code(lambda: collection.insert_one({"a": [{"x": [1, 2], "y": [3, 4]}]})) == 171
+
+
+@pytest.mark.parametrize("count", [2, 1_100])
+def test_find_shows_record_ids_and_sort_keys(collection, count):
+    collection.insert_many({"_id": -n, "b": [n + 5, n]} for n in range(count))
+    shown = {"r": {"$meta": "recordId"}, "k": {"$meta": "sortKey"}}
+    found = list(collection.find({}, shown, sort=[("b", 1), ("c", 1)]))
+    assert [(d["b"][1], d["k"]) for d in found] == [(n, [n, None]) for n in range(count)]
+    assert [d["r"] for d in found] == sorted({d["$recordId"] for d in collection.find(show_record_id=True)})
+    refused = [code(lambda kind=kind: collection.find_one({}, {"m": {"$meta": kind}})) for kind in ("sortKey", "x", 1)]
+    assert refused == [2, 17308, 17307]

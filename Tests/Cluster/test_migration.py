@@ -24,14 +24,14 @@ def mongodb(tmp_path):
 
 
 def comparable(db):
-    """Without the version of ICU."""
+    """Without the version of ICU, and the order: each shard and each member of a MongoDB has its own."""
 
     def plain(fields):
         return {name: value | {"version": 0} if name == "collation" else value for name, value in fields.items()}
 
     return {
         name: (plain(options), [plain(index) for index in indexes], documents)
-        for name, (options, indexes, documents) in contents(db).items()
+        for name, (options, indexes, documents) in contents(db, in_order=False).items()
     }
 
 
@@ -77,6 +77,18 @@ def test_all_that_cannot_come_along_is_listed_at_once_and_nothing_is_copied(mong
     assert "shop.posts/at_2d" in shell.run(*words, *skips, status=1)
     wrong = mongodb.uri().replace(PASSWORD, "wrong")
     assert "cannot log in" in shell.run("migrate", "--from", wrong, cairn.address_for("owner"), status=1)
+
+
+def test_a_migration_keeps_the_order_of_insertion(mongodb, cairn, tmp_path):
+    client, order = mongodb.as_replica_set().client, random.Random(1).sample(range(500), 500)
+    client.ordered.jobs.insert_many({"_id": n} for n in order[:400])
+    words = ("migrate", "--from", mongodb.uri("mover"), cairn.address_for("owner"), "--verify")
+    assert "switch now" in Shell(tmp_path).run(*words)
+    # These come by the stream.
+    client.ordered.jobs.insert_many({"_id": n} for n in order[400:])
+    assert "switch now" in Shell(tmp_path).run(*words)
+    cairn.owner.ordered.jobs.insert_one({"_id": -1})
+    assert list(cairn.owner.ordered.jobs.find()) == [{"_id": n} for n in [*order, -1]]
 
 
 @pytest.mark.parametrize("kind", ["replica set", "sharded cluster"])

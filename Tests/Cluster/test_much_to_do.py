@@ -385,7 +385,7 @@ def test_F02_documents_of_very_many_fields_and_elements(beside, db):
         db.command("insert", "wide", documents=[wide])
         db.wide.aggregate([{"$merge": "merged"}])
         sliced = db.lists.find_one_and_update({}, {"$inc": {"v": 1}}, {"values": {"$slice": count - 1}})
-        with pytest.raises(OperationFailure, match="too many compound keys"):
+        with pytest.raises(OperationFailure, match="does not correspond to an existing index"):
             db.command("find", "wide", hint=wide)
     assert len(sliced["values"]) == count - 1
     assert db.merged.count_documents({f"f{count - 1}": 1}) == 1

@@ -103,6 +103,22 @@ def test_a_node_alone_has_all_that_a_released_one_stored_and_takes_more(released
 
 
 @pytest.mark.parametrize("released", RELEASED, ids=lambda path: path.name)
+def test_released_collections_keep_the_order_of_id_until_they_are_converted(released, tmp_path):
+    unpack(released, "single", tmp_path / "data")
+    with Alone(str(tmp_path / "data"), KEEPS_CHANGES) as client:
+        db = client[DATABASE]
+        for name in ("plain", "spread", "single", "caseless"):
+            assert db.command("collStats", name)["order"] == "_id"
+            # A write waits for unique indexes of former rules to be rebuilt.
+            db[name].delete_one({"_id": "nothing"})
+            assert db.command("cairnConvert", name)["converted"]
+        is_as_it_was(client, released)
+        before = [document["_id"] for document in db.spread.find(sort=[("_id", 1)])]
+        db.spread.insert_many([{"_id": "z"}, {"_id": "a"}])
+        assert [document["_id"] for document in db.spread.find()] == [*before, "z", "a"]
+
+
+@pytest.mark.parametrize("released", RELEASED, ids=lambda path: path.name)
 def test_a_cluster_whose_nodes_come_up_one_by_one_has_all_that_a_released_one_stored(released):
     cluster = Cluster(environment=AS_INSTALLED | KEEPS_CHANGES)
     try:

@@ -92,6 +92,7 @@ IN_SHOP = {
     "collMod of a view": {"collMod": "c", "viewOn": "d", "pipeline": []},
     "drop": {"drop": "absent"},
     "convertToCapped": {"convertToCapped": "absent", "size": 4096},
+    "cairnConvert": {"cairnConvert": "c"},
     "cloneCollectionAsCapped": {"cloneCollectionAsCapped": "absent", "toCollection": "f", "size": 4096},
     "listCollections": {"listCollections": 1},
     "createIndexes": {"createIndexes": "c", "indexes": [{"key": {"a": 1}, "name": "a"}]},

@@ -95,8 +95,8 @@ def fill_with_variety(db):
     db["ünï/cödé 1.x"].insert_one({"_id": 1})
 
 
-def contents(db):
-    """Options, indexes and the bytes of the documents, by collections. Those of a capped one keep their order."""
+def contents(db, in_order=True):
+    """Options, indexes and the bytes of the documents, by collections. A capped one is always in order."""
     found = {}
     for listed in db.list_collections():
         name, options = listed["name"], listed["options"]
@@ -107,7 +107,7 @@ def contents(db):
         found[name] = (
             options,
             [dict(index) for index in indexes],
-            documents if "size" in options else sorted(documents),
+            documents if in_order or "size" in options else sorted(documents),
         )
     return found
 

@@ -12,7 +12,7 @@ extension Catalog {
     /// The TTL indexes that can be used to delete documents, with their collection's epoch.
     package var expiringIndexes: [(collection: CollectionID, epoch: UInt64, index: IndexID, afterSeconds: Int64)] {
         ownedCollections.flatMap { collection in
-            (collection.indexes + [collection.clusteredIndex].compactMap(\.self)).compactMap { index in
+            (collection.indexes + [collection.idIndex].compactMap(\.self)).compactMap { index in
                 guard let seconds = index.descriptor.expireAfterSeconds, index.isReady, index.isMaintained else {
                     return nil
                 }

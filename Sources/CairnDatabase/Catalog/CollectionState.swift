@@ -20,6 +20,8 @@ final class IndexState: Sendable {
     /// The version at which the group had every document in the index. A reader at an older version must not use it.
     let readySince: Version
     let use: IndexUse
+    /// See ``IndexDescriptor/refusesDuplicates``; stored, since each write asks.
+    let refusesDuplicates: Bool
     /// True if this build has the rules that made the entries; see ``IndexDescriptor/rules``.
     private let hasCurrentRules: Bool
     private let isSuccessor: Bool
@@ -37,10 +39,12 @@ final class IndexState: Sendable {
     var id: IndexID { descriptor.id }
     /// Whether it is the order in which a clustered collection has its documents: entries are the documents themselves.
     var isClustered: Bool { id == .records }
+    /// Whether it is the index on `_id`, of either kind.
+    var isOnID: Bool { id == .records || id == .ids }
     var isReady: Bool { flags.contains(.ready) }
     var isMultikey: Bool { flags.contains(.multikey) }
     var collation: Collation? { extractor.collation }
-    /// Per value of an entry, whether it descends. A wildcard index has two: the path and the value.
+    /// Per value of an entry, whether it descends. A wildcard field has two: the path and the value.
     var descending: [Bool] { extractor.isDescending }
 
     /// - Parameter use: of the state that this one replaces.
@@ -52,6 +56,7 @@ final class IndexState: Sendable {
         let collation = try descriptor.collation.flatMap { try Collation.parse($0) }
         hasCurrentRules = descriptor.rules == descriptor.wantedRules()
         isSuccessor = descriptor.predecessor != nil
+        refusesDuplicates = descriptor.refusesDuplicates
         // With bytes of its own: it may outlive this version of the collection's descriptor.
         var extractor = try IndexKeyExtractor(
             pattern: descriptor.key.compacted(), isSparse: descriptor.isSparse,
@@ -82,6 +87,7 @@ final class IndexState: Sendable {
         use = index.use
         hasCurrentRules = index.hasCurrentRules
         isSuccessor = index.isSuccessor
+        refusesDuplicates = index.refusesDuplicates
         self.flags = flags
         self.readySince = readySince ?? index.readySince
     }
@@ -93,8 +99,8 @@ final class CollectionState: Sendable {
     /// The slots that this group owns.
     let owned: SlotSet
     let indexes: [IndexState]
-    /// The order of `_id` in a clustered collection, for queries about ranges of it; nil where documents are in no order.
-    let clusteredIndex: IndexState?
+    /// For queries about ranges of `_id`; nil where records are by slots.
+    let idIndex: IndexState?
     let validation: DocumentValidation?
     /// How commands that name no collation compare strings; nil for by their bytes.
     let collation: Collation?
@@ -110,6 +116,7 @@ final class CollectionState: Sendable {
 
     var id: CollectionID { descriptor.id }
     var epoch: UInt64 { descriptor.epoch }
+    var hasBirths: Bool { descriptor.layout == .byBirth }
 
     /// - Parameters:
     ///   - flags: of each index as the group has stored them.
@@ -135,10 +142,11 @@ final class CollectionState: Sendable {
             return try IndexState(index, of: descriptor.id, flags: flags, readySince: since, use: old?.use)
         }
         awaitsRebuild = indexes.contains(where: \.holdsUpWrites)
-        clusteredIndex =
-            descriptor.isClustered
+        idIndex =
+            descriptor.layout != .bySlot
             ? try IndexState(
-                Self.idIndex(of: descriptor), of: descriptor.id, flags: .ready, readySince: .zero, use: idUse) : nil
+                Self.idIndexDescriptor(of: descriptor), of: descriptor.id, flags: .ready, readySince: .zero, use: idUse)
+            : nil
     }
 
     /// The same collection with other knowledge of its indexes.
@@ -146,7 +154,7 @@ final class CollectionState: Sendable {
     /// - Parameter owned: nil for the slots of before.
     init(_ collection: CollectionState, indexes: [IndexState], owned: SlotSet? = nil) {
         descriptor = collection.descriptor
-        clusteredIndex = collection.clusteredIndex
+        idIndex = collection.idIndex
         validation = collection.validation
         collation = collection.collation
         cappedLimits = collection.cappedLimits
@@ -164,51 +172,44 @@ final class CollectionState: Sendable {
         for index in indexes { index.extractor.condition?.prepare() }
     }
 
-    private static func idIndex(of descriptor: CollectionDescriptor) -> IndexDescriptor {
-        var index = IndexDescriptor(id: .records, name: descriptor.idIndexName, key: ["_id": 1], isUnique: true)
+    private static func idIndexDescriptor(of descriptor: CollectionDescriptor) -> IndexDescriptor {
+        let id: IndexID = descriptor.layout == .byBirth ? .ids : .records
+        var index = IndexDescriptor(id: id, name: descriptor.idIndexName, key: ["_id": 1], isUnique: true)
         // Only a collection that was made with `clusteredIndex` has it.
         if let seconds = descriptor.options["expireAfterSeconds"] { index.options.set("expireAfterSeconds", seconds) }
         return index
     }
 
-    /// The slot of a document, from its key.
+    /// Whether the group owns a document, from its record's key or its id key.
     @inline(__always)
-    func slot(ofRecord key: ArraySlice<UInt8>) -> UInt16 {
-        descriptor.isClustered
-            ? HashSlot.slot(ofEncodedKey: key.dropFirst(KeySpace.recordIDOffset)) : KeySpace.slot(ofRecord: key)
+    func owns(_ key: ArraySlice<UInt8>) -> Bool {
+        owned.isAll || owned.contains(HashSlot.slot(ofEncodedKey: KeySpace.id(in: key)))
     }
 
-    /// As ``slot(ofRecord:)`` for a key that is lent.
+    /// As ``owns(_:)`` for a record's key that is lent.
     @inline(__always)
-    func slot(ofRecord key: RawSpan) -> UInt16 {
-        descriptor.isClustered
-            ? HashSlot.slot(ofEncodedKey: key.extracting(droppingFirst: KeySpace.recordIDOffset))
-            : KeySpace.slot(ofRecord: key)
+    func owns(record key: RawSpan) -> Bool {
+        let start = KeySpace.prefixBytes + (hasBirths ? Birth.byteCount : KeySpace.slotBytes)
+        return owned.contains(HashSlot.slot(ofEncodedKey: key.extracting(droppingFirst: start)))
     }
 
-    /// Whether the group owns a document, from its key.
-    @inline(__always)
-    func owns(_ key: ArraySlice<UInt8>) -> Bool { owned.isAll || owned.contains(slot(ofRecord: key)) }
-
-    /// Replaces the contents of `key` by the record key of `id` and returns its slot.
+    /// Replaces the contents of `key` by the id key of `id` (``KeySpace``), and returns its slot.
     @inline(__always)
     @discardableResult
-    func makeRecordKey(id: Value, in key: inout [UInt8]) -> UInt16 {
-        KeySpace.makeRecordKey(descriptor.id, id: id, isClustered: descriptor.isClustered, in: &key)
+    func makeIDKey(_ id: Value, in key: inout [UInt8]) -> UInt16 {
+        KeySpace.makeIDKey(descriptor.id, id: id, layout: descriptor.layout, in: &key)
     }
 
-    func recordKey(id: Value) -> [UInt8] {
-        KeySpace.recordKey(descriptor.id, id: id, isClustered: descriptor.isClustered)
-    }
+    func idKey(_ id: Value) -> [UInt8] { KeySpace.idKey(descriptor.id, id: id, layout: descriptor.layout) }
 
-    /// The key of the document whose slot and encoded `_id` in another collection are `part`.
-    func recordKey(ofCopied part: ArraySlice<UInt8>) -> [UInt8] {
-        let id = part.dropFirst(KeySpace.recordIDOffset - KeySpace.prefixBytes)
-        let slot = descriptor.isClustered ? 0 : HashSlot.slot(ofEncodedKey: id)
-        return KeySpace.prefix(descriptor.id, .records) + [UInt8(slot >> 8), UInt8(truncatingIfNeeded: slot)] + id
+    /// The id key of the document that one of ``CopyShare/keys`` names.
+    func idKey(ofCopied part: ArraySlice<UInt8>) -> [UInt8] {
+        var key: [UInt8] = []
+        KeySpace.makeIDKey(id, layout: descriptor.layout, in: &key) { $0 += part.dropFirst(KeySpace.slotBytes) }
+        return key
     }
 
     func index(_ id: IndexID) -> IndexState? {
-        id == .records ? clusteredIndex : indexes.first { $0.id == id }
+        id == idIndex?.id ? idIndex : indexes.first { $0.id == id }
     }
 }

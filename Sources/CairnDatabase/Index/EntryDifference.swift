@@ -5,12 +5,15 @@ import CairnStorage
 struct EntryDifference: Sendable {
     var changes = IndexChanges()
     let isMultikey: Bool
+    /// The key with which the entries end. An equal document may come again under another birth.
+    let record: [UInt8]
 
     /// - Parameter bulkAbove: more entries than this come as ``BulkEntries``.
     init(
         in index: IndexState, record: [UInt8], old: Document?, new: Document?, bulkAbove: Int,
         _ options: GroupDatabaseOptions
     ) throws {
+        self.record = record
         isMultikey = try changes.add(index, record: record, old: old, new: new, options)
         if changes.singleCount > bulkAbove { changes = changes.inBulk }
     }

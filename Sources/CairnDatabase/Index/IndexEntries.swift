@@ -98,7 +98,7 @@ extension IndexState {
         )
     }
 
-    /// The part of an entry that a unique index allows once: everything before slot and `_id`.
+    /// The part of an entry that a unique index allows once: everything before head and `_id`.
     func uniquePart(of entry: [UInt8], record: [UInt8]) -> ArraySlice<UInt8> {
         entry.dropLast(record.count - KeySpace.prefixBytes)
     }

@@ -5,12 +5,13 @@ import CairnProtocol
 /// Where a capped collection keeps the order of its documents, beside the documents themselves.
 ///
 /// ```
-/// order  collection u32 BE ‖ 0xFFFF u16 ‖ sequence u64 BE                → size u32 LE ‖ slot u16 BE ‖ encoded _id
-/// place  collection u32 BE ‖ 0xFFFE u16 ‖ slot u16 BE ‖ encoded _id      → sequence u64 LE
+/// order  collection u32 BE ‖ 0xFFFF u16 ‖ sequence u64 BE                → size u32 LE ‖ head ‖ encoded _id
+/// place  collection u32 BE ‖ 0xFFFE u16 ‖ head ‖ encoded _id             → sequence u64 LE
 /// state  collection u32 BE ‖ 0xFFFD u16                                  → first, next, count, bytes: u64 LE each
 /// ```
 ///
-/// Sequences are given out once, in the order of insertion. The leader decides what goes to make room and writes the
+/// Births cannot stand in for sequences: a birth is given when a write begins, so a tailable cursor could pass one that
+/// commits later. Sequences are given out once, in the order of the log. The leader decides what goes to make room and writes the
 /// deletions beside the insertion, so that every replica drops the same documents with the same log entry.
 ///
 /// - Invariant: orders, places and documents are as many; `count` and `bytes` are theirs.

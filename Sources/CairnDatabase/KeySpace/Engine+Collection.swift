@@ -45,7 +45,7 @@ extension Engine {
 
     /// The state of the backups, as a replica of the meta group has it; nil before the first. It may read the disk.
     package func backupState() -> BackupState? {
-        let key = KeySpace.recordKey(BackupState.collection, id: BackupState.id)
+        let key = KeySpace.idKey(BackupState.collection, id: BackupState.id)
         return (try? get(key[...], at: nil)).map { BackupState(Document(trusted: $0).compacted()) }
     }
 

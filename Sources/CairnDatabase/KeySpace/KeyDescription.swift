@@ -6,7 +6,7 @@ import CairnStorage
 /// The keys of a tablet in words, for people who look into files.
 ///
 /// An index's directions are in its descriptor, which a key does not carry. They are not needed: each field is tried both
-/// ways, and the slot in front of the `_id`, a hash of it or 0, says where the fields end. Only `null` and `MaxKey` are each
+/// ways, and the head in front of the `_id`, a birth, a hash of it or 0, says where the fields end. Only `null` and `MaxKey` are each
 /// other's mirror.
 public enum KeyDescription {
     /// What `key` stands for, or its bytes where it stands for nothing that is known.
@@ -20,10 +20,11 @@ public enum KeyDescription {
         if index == IndexID.records.rawValue {
             // The bounds of ranges are beginnings of keys.
             if rest.isEmpty { return text + " records" }
-            guard rest.count >= 2 else { return text + " records " + InspectionText.bytes(rest) }
-            text += " slot \(KeySpace.slot(ofRecord: key))"
-            let id = rest.dropFirst(2)
-            return id.isEmpty ? text : text + " _id " + (value(of: id) ?? InspectionText.bytes(id))
+            guard let (head, id) = head(of: rest) else { return text + " records " + InspectionText.bytes(rest) }
+            return text + " " + head + (id.isEmpty ? "" : " _id " + (value(of: id) ?? InspectionText.bytes(id)))
+        }
+        if index == IndexID.ids.rawValue {
+            return text + " birth of _id " + (value(of: rest) ?? InspectionText.bytes(rest))
         }
         if let reserved = CappedOrder.text(of: key, index) ?? AdoptedSessions.text(of: key, index)
             ?? CollectionTotals.text(of: key, index)
@@ -34,7 +35,7 @@ public enum KeyDescription {
         if rest.isEmpty { return text }
         var failed: Set<Int> = []
         guard let entry = entry(rest, &failed) else { return text + " " + InspectionText.bytes(rest) }
-        return text + " (\(entry.fields.joined(separator: ", "))) slot \(entry.slot) _id \(entry.id)"
+        return text + " (\(entry.fields.joined(separator: ", "))) \(entry.record)"
     }
 
     private static func text(of key: SystemKey) -> String {
@@ -59,6 +60,15 @@ public enum KeyDescription {
         }
     }
 
+    /// The head with which `bytes` begin, and what follows it.
+    private static func head(of bytes: ArraySlice<UInt8>) -> (text: String, id: ArraySlice<UInt8>)? {
+        guard let count = bytes.first.map(KeySpace.headBytes(beginningWith:)), bytes.count >= count else { return nil }
+        let number = Birth(stored: bytes.prefix(count)).rawValue
+        // A descending field may begin like a birth, but like none before the year 2109.
+        guard number >> 58 == 0 else { return nil }
+        return ((count == Birth.byteCount ? "birth" : "slot") + " \(number)", bytes.dropFirst(count))
+    }
+
     /// All of `bytes` as one value.
     private static func value(of bytes: ArraySlice<UInt8>) -> String? {
         var reader = KeyValueReader(bytes, descending: false)
@@ -69,14 +79,12 @@ public enum KeyDescription {
     /// Takes an index entry apart; `failed` are places from which it cannot be done.
     private static func entry(
         _ bytes: ArraySlice<UInt8>, _ failed: inout Set<Int>
-    ) -> (fields: [String], slot: UInt16, id: String)? {
+    ) -> (fields: [String], record: String)? {
         guard bytes.count >= 3, !failed.contains(bytes.startIndex) else { return nil }
-        let slot = UInt16(bytes[bytes.startIndex]) << 8 | UInt16(bytes[bytes.startIndex + 1])
-        let id = bytes.dropFirst(2)
-        if Int(slot) < HashSlot.count, slot == 0 || HashSlot.slot(ofEncodedKey: id) == slot,
-            let id = value(of: id)
+        if let (head, id) = head(of: bytes), let text = value(of: id),
+            head.hasPrefix("birth") || head == "slot 0" || head == "slot \(HashSlot.slot(ofEncodedKey: id))"
         {
-            return ([], slot, id)
+            return ([], head + " _id " + text)
         }
         for descending in [false, true] {
             guard let length = KeyEncoding.skip(bytes, descending: descending), length <= bytes.count else { continue }

@@ -19,9 +19,7 @@ struct Candidate {
     /// - Parameter sorted: whether the index gives the order backwards; nil when it does not give it.
     init(_ index: IndexState, _ bounds: IndexBounds, sorted: Bool?, plan: Plan) {
         self.plan = plan
-        // Each entry of a wildcard index has the path before the value.
-        let length = index.extractor.wildcard == nil ? index.paths.count : 2
-        rank = (bounds.pointFields, bounds.hasRange ? 1 : 0, sorted == nil ? 0 : 1, -length)
+        rank = (bounds.pointFields, bounds.hasRange ? 1 : 0, sorted == nil ? 0 : 1, -index.descending.count)
         isSingle =
             bounds.ranges.isEmpty
             || (index.descriptor.isUnique && bounds.pointFields == index.paths.count && bounds.ranges.count == 1)

@@ -5,8 +5,8 @@ import CairnQuery
 extension IndexBounds {
     /// The key pattern: of a wildcard index, with the path that is scanned.
     func keyPattern(of index: IndexState) -> Document {
-        guard index.extractor.wildcard != nil, paths.count == 2 else { return index.descriptor.key }
-        return Document([("$_path", 1), (paths[1], index.descending[1] ? -1 : 1)])
+        guard index.extractor.wildcard != nil else { return index.descriptor.key }
+        return Document(zip(paths, index.descending).map { ($0, $1 ? -1 : 1) })
     }
 
     /// `{a: ["[1, 1]"], b: ["(5, inf.0]"]}`, each field in the direction in which its values are met.

@@ -45,15 +45,12 @@ struct IndexBounds {
     /// - Parameter rangesMax: how many combinations of points are enumerated.
     init(_ index: IndexState, _ filter: Filter, rangesMax: Int = Self.rangesMax) {
         paths = index.paths
-        fields = [[ValueInterval]](repeating: [.everything], count: index.paths.count)
-        if let wildcard = index.extractor.wildcard {
-            choosePath(index, wildcard, filter)
-            return
-        }
+        fields = [[ValueInterval]](repeating: [.everything], count: index.descending.count)
+        let wildcard = index.extractor.wildcard
         var prefixes: [[UInt8]] = [index.prefix]
         var boundRoots: Set<Substring> = []
         var isEmpty = false
-        for field in index.paths.indices {
+        for field in 0..<(wildcard?.place ?? index.paths.count) {
             let path = index.paths[field]
             // Entries of one array's elements do not combine: a second field of the same array must not narrow the scan.
             let root = path.beforeDot
@@ -102,10 +99,15 @@ struct IndexBounds {
         }
         let bounded = index.paths.prefix(pointFields + (hasRange ? 1 : 0))
         isExact =
-            !index.isMultikey && index.collation == nil && index.extractor.hashedField == nil
+            wildcard == nil && !index.isMultikey && index.collation == nil && index.extractor.hashedField == nil
             && filter.keyedPaths?.allSatisfy(bounded.contains) == true
         if !hasRange, !isEmpty {
             ranges = prefixes.map { KeyRange(lower: $0, upper: ByteOrder.successor(ofPrefix: $0) ?? []) }
+        }
+        if let wildcard {
+            paths.insert("$_path", at: wildcard.place)
+            mayRepeat = true
+            if pointFields == wildcard.place, !isEmpty { choosePath(behind: prefixes, index, wildcard, filter) }
         }
         sortRanges()
     }
@@ -123,57 +125,43 @@ struct IndexBounds {
     }
 
     /// Of the paths that the filter constrains, a wildcard index is scanned at the one that leaves least.
-    private mutating func choosePath(_ index: IndexState, _ wildcard: WildcardPaths, _ filter: Filter) {
-        ranges = [KeyRange(lower: index.prefix, upper: ByteOrder.successor(ofPrefix: index.prefix) ?? [])]
-        mayRepeat = true
-        var best = Int.max
-        for path in filter.constrainedPaths where best > 0 {
+    ///
+    /// - Parameter prefixes: the values of the fields before the wildcard.
+    private mutating func choosePath(
+        behind prefixes: [[UInt8]], _ index: IndexState, _ wildcard: WildcardPaths, _ filter: Filter
+    ) {
+        var best: (cost: Int, path: String, bounds: PathBounds?)?
+        for path in filter.constrainedPaths where best?.cost != 0 {
             let condition = filter.wildcardCondition(
                 on: path, in: wildcard, multikey: index.isMultikey, collation: index.collation,
                 listedMax: Self.rangesMax)
             switch condition {
-            case .values(let bounds):
-                guard bounds.intervals.count <= Self.rangesMax else { continue }
+            case .values(let bounds) where prefixes.count * bounds.intervals.count <= Self.rangesMax:
                 let cost = bounds.isPoints || bounds.intervals.isEmpty ? 0 : 1
-                guard cost < best else { continue }
-                best = cost
-                take(index, path, bounds)
-            case .exists:
-                guard best == .max else { continue }
-                best = 2
-                takeExisting(index, path)
-            case nil: continue
+                if cost < best?.cost ?? .max { best = (cost, path, bounds) }
+            case .exists: best = best ?? (2, path, nil)
+            default: continue
             }
         }
-    }
-
-    private mutating func take(_ index: IndexState, _ path: String, _ bounds: PathBounds) {
-        let name = Value(path)
-        paths = ["$_path", path]
-        fields = [[ValueInterval(point: name)], bounds.intervals]
-        var prefix = index.prefix
-        index.extractor.append(name, field: 0, to: &prefix)
-        ranges = bounds.intervals.compactMap { range(prefix, $0, index.descending[1]) }
-        sortRanges()
-        let isPoints = bounds.isPoints || bounds.intervals.isEmpty
-        pointFields = isPoints ? 1 : 0
-        hasRange = !isPoints
-        isSinglePrefix = true
-        includesMissing = false
-        mayRepeat = false
-    }
-
-    /// The path itself, and all paths that go on with a dot.
-    private mutating func takeExisting(_ index: IndexState, _ path: String) {
-        let below = ValueInterval(Value(path + "."), Value(path + "/"), includesUpper: false)
-        paths = ["$_path", path]
-        fields = [[ValueInterval(point: Value(path)), below], [.everything]]
-        let intervals = fields[0]
-        ranges = intervals.compactMap { range(index.prefix, $0, false) }
-        pointFields = 0
-        hasRange = true
-        includesMissing = false
-        mayRepeat = true
+        guard let (cost, path, bounds) = best else { return }
+        let (place, name) = (wildcard.place, Value(path))
+        paths[place + 1] = path
+        (pointFields, hasRange, includesMissing) = (place + (cost == 0 ? 1 : 0), cost > 0, false)
+        guard let bounds else {
+            // The path itself, and all paths that go on with a dot.
+            let names = [
+                ValueInterval(point: name), ValueInterval(Value(path + "."), Value(path + "/"), includesUpper: false),
+            ]
+            fields[place] = names
+            ranges = prefixes.flatMap { prefix in names.compactMap { range(prefix, $0, false) } }
+            return
+        }
+        (fields[place], fields[place + 1], mayRepeat) = ([ValueInterval(point: name)], bounds.intervals, false)
+        ranges = prefixes.flatMap { prefix in
+            var prefix = prefix
+            index.extractor.append(name, field: place, to: &prefix)
+            return bounds.intervals.compactMap { range(prefix, $0, index.descending[place + 1]) }
+        }
     }
 
     private static func hashed(_ intervals: [ValueInterval]) -> [ValueInterval] {

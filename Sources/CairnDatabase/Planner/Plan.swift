@@ -6,7 +6,7 @@ import CairnQuery
 enum Access: Sendable {
     /// Nothing can match.
     case nothing
-    /// The documents with these record keys, which are sorted.
+    /// The documents with these id keys (``KeySpace``), which are sorted.
     case records([[UInt8]])
     /// The entries of an index.
     case index(IndexState, IndexBounds, descending: Bool)

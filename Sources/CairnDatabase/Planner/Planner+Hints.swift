@@ -2,7 +2,7 @@ import CairnBSON
 import CairnQuery
 
 extension Planner {
-    /// Whether a hint names the index on `_id`, in whose place the documents themselves are.
+    /// Whether a hint names the index on `_id`.
     static func meansID(_ hint: Value?, in collection: CollectionState) -> Bool {
         switch hint {
         case .string(let name)?: name.string == collection.descriptor.idIndexName
@@ -23,7 +23,7 @@ extension Planner {
         }
         if Self.meansID(hint, in: collection) {
             if let access = recordAccess(filter) { return Plan(access: access, providesSort: sort == nil) }
-            guard let index = collection.clusteredIndex else {
+            guard let index = collection.idIndex else {
                 return Plan(access: .collection(descending: false), providesSort: sort == nil)
             }
             let bounds = IndexBounds(index, filter)

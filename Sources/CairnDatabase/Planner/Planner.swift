@@ -76,7 +76,7 @@ struct Planner {
         var keys: [[UInt8]] = []
         var scratch: [UInt8] = []
         for id in ids {
-            let slot = collection.makeRecordKey(id: id, in: &scratch)
+            let slot = collection.makeIDKey(id, in: &scratch)
             // Of many, most are other groups'.
             guard ids.count <= Self.fewIDs || collection.owned.contains(slot) else { continue }
             // `Array(scratch)` would share the buffer, and every later key would get one at least as large: a long id
@@ -121,7 +121,7 @@ struct Planner {
             candidates.append(Candidate(index, bounds, sorted: direction, plan: plan(index, bounds, sort, direction)))
         }
         for place in collection.indexes.indices { try consider(collection.indexes[place]) }
-        if let clustered = collection.clusteredIndex { try consider(clustered) }
+        if let index = collection.idIndex { try consider(index) }
         return candidates
     }
 
@@ -172,8 +172,8 @@ struct Planner {
 
     /// All of an index that has what the query looks at, where that is less work than to scan the documents.
     private func wholeIndex(_ filter: Filter, _ needs: QueryNeeds) throws -> Plan? {
-        // Of a capped collection the order of insertion is wanted.
-        guard let shown = needs.shown, needs.isDistinct || collection.cappedLimits == nil else { return nil }
+        let hasOrder = collection.hasBirths || collection.cappedLimits != nil
+        guard let shown = needs.shown, needs.isDistinct || needs.ignoresOrder || !hasOrder else { return nil }
         // The bounds of a long filter cost more than the sample.
         if filter.source.byteCount > Self.longFilterBytes, try !hasLargeDocuments() { return nil }
         var best: (plan: Plan, index: IndexState)?
@@ -234,9 +234,9 @@ struct Planner {
         guard let sort, !index.isMultikey, bounds.isSinglePrefix, !bounds.mayRepeat, index.collation == collation else {
             return nil
         }
-        if index.extractor.wildcard != nil {
-            guard sort.fields.count == 1, sort.fields[0].path == bounds.paths[1] else { return nil }
-            return index.descending[1] != sort.fields[0].isDescending
+        if let place = index.extractor.wildcard?.place {
+            guard sort.fields.count == 1, sort.fields[0].path == bounds.paths[place + 1] else { return nil }
+            return index.descending[place + 1] != sort.fields[0].isDescending
         }
         let pinned = Set(index.paths.prefix(bounds.pointFields))
         var field = 0

@@ -28,6 +28,7 @@ struct BackupRead: PageRead {
         let limit = limit ?? ReadLimit(mayUseDisk: true, isMetered: true)
         var entries: [UInt8] = []
         if asked.since == nil { entries.reserveCapacity(Self.documentBytesMax) }
+        var births: [Birth] = []
         var (count, changedCount, documentBytes) = (0, 0, 0)
         try keys.seekToFirst()
         while keys.isValid, count < slack * Self.entriesMax {
@@ -41,9 +42,11 @@ struct BackupRead: PageRead {
             } else {
                 Self.append(referenceTo: document, to: &entries)
             }
+            if let birth = KeySpace.birth(ofRecord: values.key) { births.append(birth) }
             (count, documentBytes) = (count + 1, documentBytes + document.byteCount)
             try keys.next()
         }
+        if !births.isEmpty { entries += (["births": .binary(BirthList(births).binary)] as Document).bytes }
         let resume = keys.isValid ? keys.key.dropFirst(space.count) : nil
         // Without a newer version no key has come, so as many keys are the same keys.
         let isKnown = resume == nil && changedCount == 0 && count == asked.knownCount

@@ -48,8 +48,9 @@ struct Covering: Sendable {
         }
         var builder = DocumentBuilder(capacity: 64)
         if wantsID {
-            // Behind the fields come the slot and the `_id`.
-            guard let (decoded, _) = KeyEncoding.decode(rest.dropFirst(2)),
+            // Behind the fields come the record's head and the `_id`.
+            guard let head = rest.first.map(KeySpace.headBytes(beginningWith:)),
+                let (decoded, _) = KeyEncoding.decode(rest.dropFirst(head)),
                 let id = EntryValue.form(at: 0, in: value).value(of: decoded)
             else { return nil }
             builder.append("_id", id)
@@ -79,10 +80,12 @@ struct QueryNeeds {
     let sort: SortSpecification?
     /// Whether only the different values at the one path count that is shown.
     var isDistinct = false
+    /// Whether the result is the same in whatever order the documents come.
+    var ignoresOrder = false
 
     /// How entries alone answer the query by this plan; nil when documents are needed.
     func covering(by plan: Plan) -> Covering? {
-        guard let shown, case .index(let index, let bounds, _) = plan.access, !index.isClustered else {
+        guard let shown, case .index(let index, let bounds, _) = plan.access, !index.isOnID else {
             return nil
         }
         var needs = Set(shown)

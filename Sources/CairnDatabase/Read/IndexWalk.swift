@@ -1,3 +1,4 @@
+import CairnProtocol
 import CairnStorage
 
 /// The entries of an index that lie within some bounds, one after the other.
@@ -9,13 +10,15 @@ final class IndexWalk {
     /// Whether a record may have several entries that are looked at.
     let mayRepeat: Bool
     /// Of the index, for each field.
-    let descending: [Bool]
+    private let descending: [Bool]
     /// How long the entries are up to their records, where the bounds say the values of all fields.
-    let valuesEnd: Int?
+    private let valuesEnd: Int?
 
     /// At the entry at hand; nil before the first and after the last.
     private(set) var cursor: RangeCursor?
-    private let isDescending: Bool
+    /// Whether the index is read backwards.
+    let isDescending: Bool
+    private let collection: CollectionID
     /// Of the range that comes next, or is gone through.
     private var position = 0
     /// How many entries between two ranges are passed one by one before the next range is searched for.
@@ -26,6 +29,7 @@ final class IndexWalk {
         self.covering = covering
         self.index = index
         self.bounds = bounds
+        collection = KeySpace.collection(startingKey: index.prefix)
         isDescending = descending
         mayRepeat = index.isMultikey || bounds.mayRepeat
         self.descending = index.descending
@@ -79,6 +83,19 @@ final class IndexWalk {
             }
         }
         return nil
+    }
+
+    /// Adds the record that the entry at the cursor is about.
+    @inline(__always)
+    func take(entryAt cursor: RangeCursor, into ahead: inout RecordsAhead, keysExamined: Int) throws {
+        guard index.id != .ids else {
+            return ahead.append(idEntryAt: cursor, of: collection, keysExamined: keysExamined)
+        }
+        guard
+            ahead.append(
+                entryAt: cursor, of: collection, descending: descending, valuesEnd: valuesEnd,
+                keysExamined: keysExamined)
+        else { throw undecodable }
     }
 
     /// Says that the cursor was moved on to the end of its range.

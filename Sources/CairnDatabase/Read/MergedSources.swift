@@ -26,7 +26,7 @@ final class MergedSources {
     private var isStarted = false
     /// Of the fields of the index that the query sorts by, up to the last, whether each descends.
     private let fields: [Bool]
-    /// Whether those are all that the index has.
+    /// Whether entries are compared as wholes: those fields are all that the index has, or a router would merge by ranks.
     private let isByWholeEntry: Bool
     /// Whether the index is read backwards.
     private let isDescending: Bool
@@ -50,10 +50,11 @@ final class MergedSources {
         }
         places = Array(repeating: Place(), count: all.count)
         isByEntries = all.first?.goesByEntries ?? false
+        let hasBirths = parts.first?.collection.hasBirths == true
         switch access {
         case .index(let index, _, let descending):
             fields = index.isClustered ? [] : Array(index.descending.prefix(sortedFields))
-            isByWholeEntry = !index.isClustered && sortedFields == index.descending.count
+            isByWholeEntry = hasBirths || !index.isClustered && sortedFields == index.descending.count
             isDescending = descending
         case .collection(let descending):
             fields = []
@@ -61,7 +62,7 @@ final class MergedSources {
             isDescending = descending
         default:
             fields = []
-            isByWholeEntry = false
+            isByWholeEntry = hasBirths
             isDescending = false
         }
     }

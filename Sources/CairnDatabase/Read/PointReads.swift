@@ -2,10 +2,11 @@ import CairnBSON
 import CairnProtocol
 import CairnStorage
 
-/// The fast path of `find`: a filter of nothing but `{_id: value}` is one lookup, without a plan or a cursor.
+/// The fast path of `find`: a filter of nothing but `{_id: value}` is looked up, without a plan or a cursor.
 struct PointReads {
     /// Reused, so that a lookup allocates no key.
     private var key: [UInt8] = []
+    private var record: [UInt8] = []
     /// The replies to all point reads of one version have the same body.
     private var lastBody: (version: Version, body: Document)?
 
@@ -24,21 +25,26 @@ struct PointReads {
             let arguments = try FindArguments(request.body)
             guard arguments.sort == nil, arguments.projection == nil, arguments.skip == 0, arguments.hint == nil,
                 arguments.batchSize != 0, ReadBody(request.body).tail == nil, !arguments.returnsKey,
-                !arguments.showsRecordID, arguments.filter == filter
+                !arguments.showsRecordID, !arguments.isRanked, arguments.filter == filter
             else { return nil }
             isCollated = arguments.collation(in: collection) != nil
         }
         // Under a collation a string means all that are equal to it.
         guard id.asString == nil || !isCollated else { return nil }
-        let slot = collection.makeRecordKey(id: id, in: &key)
+        let slot = collection.makeIDKey(id, in: &key)
         let body = replyBody(at: version ?? engine.lastVersion)
         guard collection.owned.contains(slot) else { return GroupReply(body: body) }
-        let bytes: ArraySlice<UInt8>?
-        if mode == .any {
-            bytes = try engine.get(key[...], at: version)
-        } else {
-            guard case .value(let found) = try engine.getCached(key[...], at: version) else { return nil }
-            bytes = found
+        func read(_ key: [UInt8]) throws -> CachedRead {
+            mode == .any ? .value(try engine.get(key[...], at: version)) : try engine.getCached(key[...], at: version)
+        }
+        guard case .value(var bytes) = try read(key) else { return nil }
+        if collection.hasBirths, let birth = bytes {
+            record.removeAll(keepingCapacity: true)
+            KeySpace.appendPrefix(collection.id, .records, to: &record)
+            record += birth
+            record += key[KeySpace.prefixBytes...]
+            guard case .value(let document) = try read(record) else { return nil }
+            bytes = document
         }
         collection.idUse.note(now: context.nowMilliseconds)
         return GroupReply(body: body, documents: bytes.map { [Document(trusted: $0)] } ?? [])

@@ -9,19 +9,28 @@ final class AggregateStream: DocumentStream {
     private let executor: PipelineExecutor
     private let joined: JoinedCollections?
     private var hasLimit = true
-    /// Whether all that the source has is asked for in any case.
-    private let readsEverything: Bool
+    /// Whether all that the source has is asked for in any case, and nothing of it but the documents.
+    private let takesBatches: Bool
 
     /// Documents, and their bytes, that the pipeline is given at once.
     private static let batchMax = 128
     private static let batchBytesMax = 1 << 20
 
-    init(source: any DocumentStream, pipeline: Pipeline, joined: JoinedCollections? = nil, isMeasured: Bool = false) {
+    /// - Parameter isRanked: whether somebody will ask for the ranks of its results.
+    init(
+        source: any DocumentStream, pipeline: Pipeline, joined: JoinedCollections? = nil, isMeasured: Bool = false,
+        isRanked: Bool = false
+    ) {
         self.source = source
         self.joined = joined
-        executor = pipeline.makeExecutor(isMeasured: isMeasured)
-        readsEverything = pipeline.drainsInput
+        let sort = pipeline.rankedSort?.order
+        let needsRanks = isRanked || sort != nil
+        executor = pipeline.makeExecutor(
+            isMeasured: isMeasured, rankOfInput: needsRanks ? { source.rank(before: sort) } : nil)
+        takesBatches = pipeline.drainsInput && !needsRanks
     }
+
+    func rank(before _: SortSpecification?) -> [UInt8] { executor.rank }
 
     /// What each stage did up to now, of a stream that measures.
     var reports: [StageReport] { executor.reports }
@@ -44,18 +53,20 @@ final class AggregateStream: DocumentStream {
         }
     }
 
-    /// Gives documents to a pipeline that drains its input, ahead of those of its source.
-    func takeAhead(_ documents: [Document]) throws {
-        executor.feed(documents)
-        guard case .needsInput = try executor.poll() else {
-            preconditionFailure("a stage answered before its input ended")
+    /// Has a pipeline that drains its input take what its source has at present. The source may get more afterwards.
+    func takeAhead() throws {
+        while let document = try source.next() {
+            executor.feed(document)
+            guard case .needsInput = try executor.poll() else {
+                preconditionFailure("a stage answered before its input ended")
+            }
         }
     }
 
     /// Gives the pipeline its next document, or several where none of them is read in vain.
     private func feed() throws {
         guard let first = try source.next() else { return executor.finishInput() }
-        guard readsEverything else { return executor.feed(first) }
+        guard takesBatches else { return executor.feed(first) }
         var documents: [Document] = []
         documents.reserveCapacity(Self.batchMax)
         documents.append(first)
@@ -87,12 +98,21 @@ final class AggregateStream: DocumentStream {
 
 /// Documents that are there already.
 final class GivenDocuments: DocumentStream {
-    private var rest: ArraySlice<Document>
+    var rest: ArraySlice<Document>
+    private let areRanked: Bool
+    private var lastRank: [UInt8] = []
 
-    init(_ documents: [Document]) { rest = documents[...] }
+    /// - Parameter areRanked: whether each is an encoded ``RankedDocument``.
+    init(_ documents: [Document], areRanked: Bool = false) { (rest, self.areRanked) = (documents[...], areRanked) }
 
-    func next() -> Document? { rest.popFirst() }
+    func next() -> Document? {
+        guard areRanked else { return rest.popFirst() }
+        guard let ranked = rest.popFirst().map(RankedDocument.init(encoded:)) else { return nil }
+        lastRank = ranked.rank
+        return ranked.document
+    }
 
+    func rank(before _: SortSpecification?) -> [UInt8] { lastRank }
     func liftLimit() {}
 }
 
@@ -110,13 +130,16 @@ extension Query {
         let (source, pipeline) = try aggregateSource(body.document, countsEqual: !joined.isEmpty)
         noteUse(of: source.plan)
         if let counted = try countedAggregate(source, pipeline) {
-            return try firstBatch(of: counted, batchSize: batchSize, documentBytesMax: documentBytesMax)
+            return try firstBatch(
+                of: counted, batchSize: batchSize, isRanked: body.isRanked, documentBytesMax: documentBytesMax)
         }
         if batchSize != 0, let shared = try sharedAggregate(source, pipeline) {
-            return try firstBatch(of: shared, batchSize: batchSize, documentBytesMax: documentBytesMax)
+            return try firstBatch(
+                of: shared, batchSize: batchSize, isRanked: body.isRanked, documentBytesMax: documentBytesMax)
         }
         return try firstBatch(
-            of: AggregateStream(source: source, pipeline: pipeline, joined: joinedCollections), batchSize: batchSize,
+            of: AggregateStream(source: source, pipeline: pipeline, joined: joinedCollections, isRanked: body.isRanked),
+            batchSize: batchSize, isRanked: body.isRanked,
             documentBytesMax: documentBytesMax)
     }
 
@@ -152,7 +175,9 @@ extension Query {
             )
         }
         let view = makeView()
-        let needs = QueryNeeds(shown: leading.afterMatch.neededPaths, filter: leading.filter, sort: nil)
+        let needs = QueryNeeds(
+            shown: leading.afterMatch.neededPaths, filter: leading.filter, sort: nil,
+            ignoresOrder: leading.afterMatch.ignoresInputOrder)
         let choice = try Planner(collection: collection, view: view, collation: context.collation)
             .choose(leading.filter, sort: leading.sort, limit: leading.limit, hint: arguments.hint, needs: needs)
         var rest = leading.sort != nil && choice.winner.providesSort ? leading.afterSort : leading.afterMatch

@@ -17,6 +17,7 @@ extension Query {
         let next = try walk(from: lower, to: ByteOrder.successor(ofPrefix: space)!)
         let limit = makeView().limit
         var documents: [Document] = []
+        var births: [Birth] = []
         var bytes = 0
         var scanned = 0
         var end: ArraySlice<UInt8>?
@@ -32,16 +33,18 @@ extension Query {
                     continue
                 }
             }
-            let tail = Binary(key.dropFirst(KeySpace.prefixBytes))
             switch share {
             case .documents:
                 guard let value else { continue }
                 documents.append(Document(trusted: value))
-            case .keys: documents.append(["k": .binary(tail)])
+                if let birth = KeySpace.birth(ofRecord: key) { births.append(birth) }
+            case .keys: documents.append(["k": .binary(Binary([0, 0] + KeySpace.id(in: key)))])
             case .sessions:
                 // Also those without results: a leader whose wall clock is ahead expires what clients still retry.
                 guard let value else { continue }
-                documents.append(["k": .binary(tail), "r": .binary(Binary(value))])
+                documents.append([
+                    "k": .binary(Binary(key.dropFirst(KeySpace.prefixBytes))), "r": .binary(Binary(value)),
+                ])
             }
             bytes += documents.last!.byteCount
         }
@@ -49,7 +52,9 @@ extension Query {
         let mode: ReadMode = view.limit?.mayUseDisk == false ? .cacheOnly : .any
         let slots = share == .sessions ? nil : end.map { view.slots(of: collection, before: $0, mode) }
         return GroupReply(
-            StepReply(scanned: scanned, resume: end?.dropFirst(KeySpace.prefixBytes), slots: slots),
+            StepReply(
+                scanned: scanned, resume: end?.dropFirst(KeySpace.prefixBytes), slots: slots,
+                births: births.isEmpty ? nil : BirthList(births)),
             documents: documents)
     }
 

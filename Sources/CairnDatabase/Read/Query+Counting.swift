@@ -193,6 +193,7 @@ extension Query {
         let (records, invalid) = try checkDocuments(view)
         let known = try totals(in: view)
         var indexes: [ValidationReply.Index] = []
+        if collection.hasBirths { indexes.append(try compareIDs(view)) }
         for index in collection.indexes where index.isMaintained && index.descriptor.predecessor == nil {
             let found = try compare(index, view)
             indexes.append((index.descriptor.name, found.entries, found.missing, found.extra))
@@ -223,6 +224,19 @@ extension Query {
             if (try? Document(validating: cursor.value)) == nil { result.invalid += 1 }
         }
         return result
+    }
+
+    /// Whether the `_id` entries lead to all records, and to nothing else.
+    private func compareIDs(_ view: ReadView) throws -> ValidationReply.Index {
+        var (found, missing): (Int64, Int64) = (0, 0)
+        let cursor = try documents(in: view)
+        while try cursor.next() {
+            try view.limit?.count()
+            let key = collection.idKey(Document(trusted: cursor.value)["_id"] ?? .null)
+            if try view.recordKey(under: key)?[...] == cursor.key { found += 1 } else { missing += 1 }
+        }
+        let entries = try measure(KeySpace.prefix(collection.id, .ids), view, entriesMax: .max).count
+        return (collection.descriptor.idIndexName, entries, missing, entries - found)
     }
 
     private func compare(

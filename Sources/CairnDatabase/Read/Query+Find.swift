@@ -15,19 +15,21 @@ extension Query {
         if arguments.batchSize != 0 { stream.sortedElsewhere = try sharedSort(of: stream, arguments) }
         return try firstBatch(
             of: stream, batchSize: arguments.batchSize, isSingleBatch: arguments.singleBatch,
+            isRanked: arguments.isRanked,
             // A merge is sent keys beside documents.
             documentBytesMax: Pipeline.answerBytesMax + (arguments.keepsDocuments ? options.indexEntryBytesMax : 0))
     }
 
     /// Reads the first batch, and makes a cursor if there is more.
     func firstBatch(
-        of stream: sending any DocumentStream, batchSize: Int?, isSingleBatch: Bool = false,
+        of stream: sending any DocumentStream, batchSize: Int?, isSingleBatch: Bool = false, isRanked: Bool = false,
         documentBytesMax: Int = Pipeline.answerBytesMax
     ) throws -> QueryResult {
         let cursor = OpenCursor(
             collection: collection.id, version: seen, bytesMax: options.replyBytesMax, isLong: isLong,
             queryLength: request.body.byteCount, interruption: interruption, memory: options.queryMemory,
-            spill: options.spill, documentBytesMax: documentBytesMax, stream: stream)
+            spill: options.spill, documentBytesMax: documentBytesMax + (isRanked ? options.indexEntryBytesMax : 0),
+            stream: isRanked ? RankedStream(stream) : stream)
         let (documents, isExhausted) = try cursor.batch(count: batchSize ?? options.firstBatchDocuments)
         if isExhausted || isSingleBatch { return .firstBatch(documents, nil, version: cursor.version) }
         // Where others wait nothing is written.

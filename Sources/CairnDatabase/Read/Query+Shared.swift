@@ -36,10 +36,12 @@ extension Query {
         }
         guard let work else { return nil }
         defer { work.stop() }
-        let whole = AggregateStream(source: GivenDocuments([]), pipeline: split.whole, joined: joinedCollections)
+        let given = GivenDocuments([], areRanked: split.part.rankedSort != nil)
+        let whole = AggregateStream(source: given, pipeline: split.whole, joined: joinedCollections)
         while let part = try work.next() {
             guard let documents = part else { return nil }
-            try whole.takeAhead(documents)
+            given.rest = documents[...]
+            try whole.takeAhead()
         }
         return whole
     }
@@ -47,7 +49,8 @@ extension Query {
     /// - Returns: nil when the part leaves too much.
     private static func results(of pipeline: Pipeline, over source: QueryStream) throws -> [Document]? {
         source.source.expectAll()
-        let stream = AggregateStream(source: source, pipeline: pipeline)
+        let results = AggregateStream(source: source, pipeline: pipeline)
+        let stream: any DocumentStream = pipeline.rankedSort == nil ? results : RankedStream(results)
         var left: [Document] = []
         var bytes = 0
         while let document = try stream.next() {

@@ -50,7 +50,7 @@ struct Query: Sendable {
         case .distinct: return .reply(try distinct())
         case .explain: return .reply(try explain())
         case .statistics: return .reply(try statistics())
-        case .validate: return .reply(try validate())
+        case .validate: return .reply(try ValidateBody(request.body).duplicatesIn.map(duplicates(in:)) ?? validate())
         case .changes: return .reply(try changes())
         default: preconditionFailure("\(request.operation) is no query")
         }
@@ -84,7 +84,7 @@ struct Query: Sendable {
             variables: variables.map { $0.map { ($0.name.string, $0.value) } } ?? [],
             randomSeed: context.nowMilliseconds &* 0x9E37_79B9_7F4A_7C15 ^ UInt64(group.rawValue))
         if ReadBody(request.body).allowsDiskUse { made.spill = options.spill }
-        made.indexKeys = collection.indexKeys
+        (made.indexKeys, made.hasBirths) = (collection.indexKeys, collection.hasBirths)
         made.sortBytesMax = options.stageMemory.sortBytesMax
         made.groupBytesMax = options.stageMemory.groupBytesMax
         made.memory = MemoryAccount(bytesMax: options.queryBytesMax, parent: options.queryMemory)

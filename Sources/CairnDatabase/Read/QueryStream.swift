@@ -11,6 +11,10 @@ protocol DocumentStream: AnyObject {
     /// Appends documents that can be had at once, `count` at most. There may be more when it appends none.
     func takeFound(_ count: Int, to documents: inout [Document]) throws
 
+    /// Of the document that ``next()`` has given last; see ``RankedDocument``.
+    ///
+    /// - Parameter sort: the order whose ties it is to break, if the documents are still to be sorted.
+    func rank(before sort: SortSpecification?) -> [UInt8]
     /// Goes on without the ``ReadLimit`` under which it began.
     func liftLimit()
 
@@ -25,8 +29,24 @@ protocol DocumentStream: AnyObject {
 
 extension DocumentStream {
     func takeFound(_: Int, to _: inout [Document]) throws {}
+    func rank(before _: SortSpecification?) -> [UInt8] { [] }
     var heldBytes: Int { 0 }
     func rest(in _: any SpillStore) throws {}
+}
+
+/// The documents of another stream, each as an encoded ``RankedDocument``.
+final class RankedStream: DocumentStream {
+    private let source: any DocumentStream
+
+    init(_ source: any DocumentStream) { self.source = source }
+
+    func next() throws -> Document? {
+        try source.next().map { RankedDocument($0, rank: source.rank(before: nil)).encoded }
+    }
+
+    func liftLimit() { source.liftLimit() }
+    var heldBytes: Int { source.heldBytes }
+    func rest(in store: any SpillStore) throws { try source.rest(in: store) }
 }
 
 /// What a `find` asks for, as the planner takes it.
@@ -48,6 +68,7 @@ struct FindArguments {
     var returnsKey = false
     var keepsDocuments = false
     var showsRecordID = false
+    var isRanked = false
     private var collation: Collation?
     private var hasCollation = false
 
@@ -80,6 +101,7 @@ struct FindArguments {
         (filter, projection, sort) = (asked.filter, asked.projection, asked.sort)
         (skip, limit, batchSize, singleBatch) = (asked.skip, asked.limit, asked.batchSize, asked.isSingleBatch)
         (hint, variables, record) = (asked.hint, asked.variables, asked.record)
+        isRanked = asked.isRanked
         window = KeyWindow(minimum: asked.minimum, maximum: asked.maximum)
         (returnsKey, keepsDocuments, showsRecordID) = (asked.returnsKey, asked.keepsDocuments, asked.showsRecordID)
         if let given = asked.collation { (collation, hasCollation) = (try Collation.parse(given), true) }
@@ -135,11 +157,14 @@ final class QueryStream: DocumentStream {
             sort = nil
         } else {
             let order = try arguments.sort.map { try SortSpecification(parsing: $0, collation: context.collation) }
-            sort = order.flatMap { $0.isEmpty ? nil : $0.breakingTies(as: collection.indexKeys) }
+            sort = order.flatMap {
+                $0.isEmpty ? nil : $0.breakingTies(as: collection.indexKeys, byRank: collection.hasBirths)
+            }
         }
         projection = try arguments.projection.flatMap {
-            $0.isEmpty ? nil : try Projection(parsing: $0, context: context)
+            $0.isEmpty ? nil : try Projection(parsing: $0, context: context, allowsMetadata: true)
         }
+        try projection?.check(beside: sort)
         skip = arguments.skip
         remaining = arguments.limit == 0 ? nil : arguments.limit
         wanted = arguments.wanted
@@ -225,6 +250,12 @@ final class QueryStream: DocumentStream {
         returned &+= documents.count - before
     }
 
+    func rank(before later: SortSpecification?) -> [UInt8] {
+        if let sortedElsewhere { return sortedElsewhere.rank(before: nil) }
+        if let sorter { return Array(sorter.rank) }
+        return later.map { source.rankOfRecord(descending: $0.tiesDescend) } ?? source.rank
+    }
+
     func liftLimit() { source.liftLimit() }
 
     var heldBytes: Int { (sorter == nil ? 0 : memory?.heldBytes ?? 0) + (sortedElsewhere?.heldBytes ?? 0) }
@@ -269,7 +300,10 @@ final class QueryStream: DocumentStream {
         guard let projection else { return document }
         var index: Int?
         if let path = projection.positionalPath { index = try filter.matchedArrayIndex(in: document, arrayPath: path) }
-        return try projection.apply(document, matchedIndex: index)
+        let result = try projection.apply(document, matchedIndex: index)
+        guard projection.hasMetadata else { return result }
+        return try projection.addingMetadata(
+            to: result, of: document, sort: sort, recordID: source.recordID(of: document))
     }
 
     private func nextInOrder() throws -> Document? {
@@ -277,7 +311,9 @@ final class QueryStream: DocumentStream {
         if let sortedElsewhere { return try sortedElsewhere.next() }
         if sorter == nil {
             var sorter = DocumentSorter(sort, limit: wanted, bytesMax: sortBytesMax, spill: spill, memory: memory)
-            while let document = try nextMatch() { try sorter.add(document) }
+            while let document = try nextMatch() {
+                try sorter.add(document, rank: source.rankOfRecord(descending: sort.tiesDescend))
+            }
             try sorter.finish()
             self.sorter = sorter
         }

@@ -1,3 +1,4 @@
+import CairnBSON
 import CairnBase
 import CairnProtocol
 import CairnStorage
@@ -32,6 +33,20 @@ struct ReadView {
         return found
     }
 
+    /// The key of the record that an id key (``KeySpace``) leads to, if there is one; nil where there is known to be none.
+    @inline(__always)
+    func recordKey(under idKey: [UInt8]) throws -> [UInt8]? {
+        guard KeySpace.isIDEntry(idKey[...]) else { return idKey }
+        return try get(idKey[...]).map { KeySpace.recordKey(ofIDEntry: idKey[...], birth: Birth(stored: $0)) }
+    }
+
+    /// The document that has an id key, with the key of its record.
+    @inline(__always)
+    func record(under idKey: [UInt8]) throws -> (key: [UInt8], document: Document)? {
+        guard let key = try recordKey(under: idKey), let bytes = try get(key[...]) else { return nil }
+        return (key, Document(trusted: bytes))
+    }
+
     /// Whether a key is known to be there without a look at the disk.
     func hasInMemory(_ key: ArraySlice<UInt8>) throws -> Bool {
         if let layers, let found = layers.lookup(key) { return found != nil }
@@ -59,7 +74,7 @@ struct ReadView {
     ///
     /// - Parameter mode: with `cacheOnly` it is 0 until the tables at both ends of the records are open.
     func slots(of collection: CollectionState, before key: ArraySlice<UInt8>, _ mode: ReadMode) -> Int {
-        guard collection.descriptor.isClustered else {
+        guard collection.descriptor.layout != .bySlot else {
             return collection.owned.count(below: KeySpace.slot(ofRecord: key))
         }
         let prefix = KeySpace.prefix(collection.id, .records)

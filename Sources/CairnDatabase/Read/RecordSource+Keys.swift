@@ -22,13 +22,15 @@ extension RecordSource {
         return looksUpRecords ? document["_id"].map { ["_id": $0] } ?? Document() : Document()
     }
 
-    /// What names the place of a document: its number in the order of a capped collection; elsewhere, where documents are
-    /// filed under slot and `_id`, those.
+    /// What names the place of a document: its number in the order of a capped collection, else its birth, else its key.
     func recordID(of document: Document) throws -> Value {
-        let record = collection.recordKey(id: document["_id"] ?? .null)
+        let key = collection.idKey(document["_id"] ?? .null)
+        let view = parts.first { $0.collection.owns(key[...]) }?.view ?? view
+        guard let record = try view.recordKey(under: key) else { return .null }
         if collection.cappedLimits != nil {
             return .int64(Int64(try view.cappedSequence(collection.id, record: record[...])))
         }
+        if let birth = KeySpace.birth(ofRecord: record[...]) { return .int64(Int64(birth.rawValue)) }
         return .binary(Binary(record[KeySpace.prefixBytes...]))
     }
 }

@@ -58,7 +58,7 @@ final class RecordSource {
     }
 
     /// What each group has, when it is about several.
-    private let parts: [CollectionPart]
+    let parts: [CollectionPart]
     /// The stretch of the records that is read; nil for all.
     private let stretch: KeyRange?
 
@@ -109,6 +109,28 @@ final class RecordSource {
 
     /// Of an index, the entry that led to ``document``.
     var entry: ArraySlice<UInt8> { ahead.entry }
+
+    /// Bytes that rise from one document to the next, and would if one group had all that several have; see
+    /// ``RankedDocument``.
+    var rank: [UInt8] {
+        switch way {
+        case .nothing: []
+        case .collection(let descending): rankOfRecord(descending: descending)
+        case .tail: rankOfRecord(descending: false)
+        case .records: Self.rank(of: entry, descending: false)
+        case .index(let walk): Self.rank(of: entry, descending: walk.isDescending)
+        case .union: [24, 16, 8, 0].map { UInt8(truncatingIfNeeded: position >> $0) } + (branch?.rank ?? [])
+        case .merged: if case .merged(let source) = keyPlace { source.rank } else { [] }
+        }
+    }
+
+    /// As ``rank`` for a scan in that direction, whatever has led to the document.
+    func rankOfRecord(descending: Bool) -> [UInt8] { Self.rank(of: recordKey, descending: descending) }
+
+    /// No key begins with another, so their complements are in the reverse order.
+    private static func rank(of key: ArraySlice<UInt8>, descending: Bool) -> [UInt8] {
+        descending ? key.dropFirst(KeySpace.prefixBytes).map { ~$0 } : Array(key.dropFirst(KeySpace.prefixBytes))
+    }
 
     private var openCursor: RangeCursor? {
         if case .index(let way) = way { return way.cursor }
@@ -200,7 +222,7 @@ final class RecordSource {
     /// As ``isOwned(_:)`` for the record where the cursor stands, whose key is not copied for it.
     @inline(__always)
     private func isOwned(at cursor: RangeCursor) -> Bool {
-        ownsEverything || collection.owned.contains(cursor.withKey { collection.slot(ofRecord: $0) })
+        ownsEverything || cursor.withKey { collection.owns(record: $0) }
     }
 
     private func nextRecord(_ keys: [[UInt8]]) throws -> Bool {
@@ -212,7 +234,11 @@ final class RecordSource {
                         position += 1
                         keysRead += 1
                         try view.limit?.count()
-                        if isOwned(candidate[...]) { ahead.append(record: candidate, keysExamined: keysRead) }
+                        guard isOwned(candidate[...]), let record = try view.recordKey(under: candidate) else {
+                            continue
+                        }
+                        ahead.append(
+                            record: record, entry: collection.hasBirths ? candidate : [], keysExamined: keysRead)
                     }
                 }
                 guard ahead.next() else { return false }
@@ -431,11 +457,7 @@ final class RecordSource {
         while let cursor = try way.next(in: view) {
             keysRead += 1
             try view.limit?.count()
-            guard
-                ahead.append(
-                    entryAt: cursor, of: collection.id, descending: way.descending, valuesEnd: way.valuesEnd,
-                    keysExamined: keysRead)
-            else { throw way.undecodable }
+            try way.take(entryAt: cursor, into: &ahead, keysExamined: keysRead)
             if isOwned(ahead.last) { return true }
             ahead.removeLast()
         }
@@ -451,7 +473,7 @@ final class RecordSource {
         defer { swap(&taken, &ahead) }
         var keys = keysRead
         defer { keysRead = keys }
-        let (limit, id, descending, valuesEnd) = (view.limit, collection.id, way.descending, way.valuesEnd)
+        let limit = view.limit
         while taken.count < count {
             guard try cursor.next() else {
                 way.endRange()
@@ -459,10 +481,7 @@ final class RecordSource {
             }
             keys += 1
             try limit?.count()
-            guard
-                taken.append(
-                    entryAt: cursor, of: id, descending: descending, valuesEnd: valuesEnd, keysExamined: keys)
-            else { throw way.undecodable }
+            try way.take(entryAt: cursor, into: &taken, keysExamined: keys)
         }
     }
 

@@ -66,11 +66,29 @@ struct RecordsAhead {
         }
     }
 
-    /// Takes a record in by its key.
-    mutating func append(record: [UInt8], keysExamined: Int) {
+    /// Takes the record in that an `_id` entry leads to.
+    mutating func append(idEntryAt cursor: RangeCursor, of collection: CollectionID, keysExamined: Int) {
         let start = bytes.count
+        // Safety: the bytes are copied and do not leave the closures.
+        cursor.withKey { key in unsafe key.withUnsafeBytes { unsafe bytes.append(contentsOf: $0) } }
+        let end = bytes.count
+        KeySpace.appendPrefix(collection, .records, to: &bytes)
+        cursor.withValue { birth in unsafe birth.withUnsafeBytes { unsafe bytes.append(contentsOf: $0) } }
+        cursor.withKey { key in
+            unsafe key.withUnsafeBytes { unsafe bytes.append(contentsOf: $0[KeySpace.prefixBytes...]) }
+        }
+        items.append(Item(entry: start..<end, record: end..<bytes.count, keysExamined: keysExamined))
+    }
+
+    /// Takes a record in by its key.
+    ///
+    /// - Parameter entry: the `_id` entry that has led to it, if one has.
+    mutating func append(record: [UInt8], entry: [UInt8], keysExamined: Int) {
+        let start = bytes.count
+        bytes += entry
+        let end = bytes.count
         bytes += record
-        items.append(Item(entry: start..<start, record: start..<bytes.count, keysExamined: keysExamined))
+        items.append(Item(entry: start..<end, record: end..<bytes.count, keysExamined: keysExamined))
     }
 
     /// The key of the record that was taken in last.

@@ -108,7 +108,7 @@ struct ChangeLogRead: PageRead {
                         order = (version, try engine.get(SystemKey.writeOrder.bytes[...], at: version))
                     }
                     let place = WriteOrder.place(of: key, at: version, in: order?.stored)
-                    let id = place[...] + key.dropFirst(KeySpace.recordIDOffset)
+                    let id = place[...] + KeySpace.order(ofRecord: key)
                     positions.append(ChangePosition(version, group: group, collection: collection.id, id: id))
                     records.append(record.document)
                     bytes += record.document.byteCount

@@ -9,16 +9,29 @@ import CairnStorage
 extension Evaluator {
     var hasTransactions: Bool { !transactions.all.isEmpty }
 
-    /// To be called before a record, or a value of a unique index, is written. A transaction keeps it until its end.
+    /// To be called before a value of a unique index is written. A transaction keeps it until its end.
     ///
     /// - Returns: what the write has to wait for, or its transaction's conflict.
     /// - Throws: code 257 when the transaction is too large.
     @inline(__always)
     func lock(_ key: [UInt8], in collection: CollectionID, for transaction: OpenTransaction?) throws -> WriteNeed? {
-        hasTransactions ? try contend(for: key, in: collection, transaction) : nil
+        hasTransactions ? try contend(for: key, writtenUnder: key, in: collection, transaction) : nil
     }
 
-    private func contend(for key: [UInt8], in collection: CollectionID, _ transaction: OpenTransaction?) throws
+    /// The same for a document. Its lock is its id key, which stays when it is deleted and inserted again.
+    ///
+    /// - Parameter key: that of its record; its id key if the write sees none.
+    @inline(__always)
+    func lock(document key: [UInt8], in collection: CollectionID, for transaction: OpenTransaction?) throws
+        -> WriteNeed?
+    {
+        hasTransactions
+            ? try contend(for: KeySpace.idKey(of: key), writtenUnder: key, in: collection, transaction) : nil
+    }
+
+    private func contend(
+        for key: [UInt8], writtenUnder written: [UInt8], in collection: CollectionID, _ transaction: OpenTransaction?
+    ) throws
         -> WriteNeed?
     {
         let holder = transactions.locks[key] ?? guardian(of: key, in: collection)
@@ -31,7 +44,7 @@ extension Evaluator {
         guard holder !== transaction else { return nil }
         // One that is staged may yet be aborted, or commit below the snapshot: it may be the session's own last one.
         if let holder { return holder.isOpen ? .conflict(holder: holder.id) : .blocked(by: holder.id) }
-        if try hasChanged(key, since: transaction.snapshot), !options.defects.contains(.overlookConflicts) {
+        if try hasChanged(written, since: transaction.snapshot), !options.defects.contains(.overlookConflicts) {
             return .conflict(holder: nil)
         }
         transactions.locks.take(key, for: transaction)
@@ -81,7 +94,7 @@ extension Evaluator {
         let changes = try engine.makeChangeIterator(
             since: version, lower: prefix[...], upper: upper?[...], options: walk)
         try changes.seekToFirst()
-        if changes.isPaused, !KeySpace.isRecord(prefix) { _ = crowded.add(prefix[...], in: engine) }
+        if changes.isPaused, KeySpace.isIndexEntry(prefix[...]) { _ = crowded.add(prefix[...], in: engine) }
         var passed = walk.passedAtOnce
         while changes.isPaused, passed < options.entriesPassedForConflict {
             try changes.resume()
@@ -109,8 +122,10 @@ extension Evaluator {
                 staged.allSatisfy({ $0.totals[collection] == nil })
             else { return false }
         }
+        let seen = ReadView(engine: engine, version: transaction.snapshot)
         return try reads.records.allSatisfy {
-            try transactions.locks[$0]?.isOpen != false && !hasChanged($0, since: transaction.snapshot)
+            try transactions.locks[$0]?.isOpen != false
+                && !hasChanged(seen.recordKey(under: $0) ?? $0, since: transaction.snapshot)
         }
     }
 
@@ -129,10 +144,11 @@ extension Evaluator {
     func release(_ id: SessionStamp) {
         guard let transaction = transactions.all[id] else { return }
         // Its writes have passed by the tip.
-        if transaction.isInherited || transaction.locks.count > RecentRecords.changedMax {
-            recent.forget(through: appliedPosition)
+        let count = transaction.recent.notedCount
+        if !transaction.isInherited, count <= RecentRecords.changedMax, let written = transaction.recent.last(count) {
+            for key in written { recent.note(key, at: openPosition) }
         } else {
-            for key in transaction.locks where KeySpace.isRecord(key) { recent.note(key, at: openPosition) }
+            recent.forget(through: appliedPosition)
         }
         transactions.close(id)
     }

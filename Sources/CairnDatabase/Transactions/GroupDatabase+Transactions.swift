@@ -188,7 +188,7 @@ extension GroupDatabase {
 }
 
 extension GroupRequest {
-    /// The only records whose state can matter to what the request finds; nil when it searches. An insertion finds
+    /// The id keys of the only records whose state can matter to what the request finds; nil when it searches. An insertion finds
     /// nothing that it does not lock.
     fileprivate func namedRecords(in collection: CollectionState) -> [[UInt8]]? {
         let statements: [(filter: Document?, whole: Document)]
@@ -206,7 +206,7 @@ extension GroupRequest {
             guard let id = filter?["_id"], KeySpace.isPlainID(id), collection.collation == nil,
                 whole["collation"] == nil
             else { return nil }
-            records.append(collection.recordKey(id: id))
+            records.append(collection.idKey(id))
         }
         return records
     }

@@ -1,6 +1,6 @@
 import CairnProtocol
 
-/// Who holds which lock. A lock is the key of a record, or the beginning that all entries of one value in a unique
+/// Who holds which lock. A lock is the id key of a document, or the beginning that all entries of one value in a unique
 /// index have.
 struct Locks {
     private var single: [[UInt8]: OpenTransaction] = [:]

@@ -47,6 +47,7 @@ package struct BackupPage: OperationBody {
     }
 
     /// BSON documents, one after the other. A reference is `{"": ID}`, and any other entry begins with its `_id`.
+    /// Where records have births, `{births: BirthList}` comes last.
     ///
     /// Nil if the range is just as the asker knows it.
     package var entries: ArraySlice<UInt8>? { document["entries"]?.asBinary?.data }

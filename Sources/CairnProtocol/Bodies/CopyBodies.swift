@@ -5,12 +5,12 @@ import CairnBase
 public enum CopyShare: String, Sendable {
     /// The documents as they are.
     case documents
-    /// The keys of what was written or deleted, as `{k: binary}`: slot and encoded `_id`.
+    /// The keys of what was written or deleted, as `{k: binary}`: two bytes that mean nothing, and the encoded `_id`.
     case keys
     /// What sessions did last, as `{k: binary, r: binary}`: the session and its record.
     case sessions
 
-    /// The slot of the document that one of ``keys`` names. A clustered collection has zeros where others have that.
+    /// The slot of the document that one of ``keys`` names.
     package static func slot(ofKey key: Document) -> UInt16 {
         HashSlot.slot(ofEncodedKey: key["k"]?.asBinary?.data.dropFirst(MemoryLayout<UInt16>.size) ?? [])
     }

@@ -26,6 +26,8 @@ package struct FindBody: Sendable {
     /// Whether the key is wanted beside the document, as its field `$key`.
     package var keepsDocuments = false
     package var showsRecordID = false
+    /// Whether each result is wanted as a `RankedDocument`, for a merge.
+    package var isRanked = false
     package var allowsDiskUse: Bool?
     /// The `_id` of the one document that is meant, exactly, whatever the collation holds for equal.
     package var record: Value?
@@ -68,6 +70,7 @@ package struct FindBody: Sendable {
             case "max": maximum = try Self.document(value, element.name)
             case "returnKey": returnsKey = value.isTruthy
             case "showRecordId": showsRecordID = value.isTruthy
+            case "ranked": isRanked = value.isTruthy
             case "keepDocuments": keepsDocuments = value.isTruthy
             case "let": variables = try Self.document(value, element.name)
             case "allowDiskUse": allowsDiskUse = value.isTruthy
@@ -91,6 +94,7 @@ package struct FindBody: Sendable {
         if let maximum { builder.append("max", .document(maximum)) }
         if returnsKey { builder.append("returnKey", true) }
         if keepsDocuments { builder.append("keepDocuments", true) }
+        if isRanked { builder.append("ranked", true) }
         if showsRecordID { builder.append("showRecordId", true) }
         if let allowsDiskUse { builder.append("allowDiskUse", allowsDiskUse) }
         if let variables { builder.append("let", .document(variables)) }

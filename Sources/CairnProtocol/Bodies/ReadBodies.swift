@@ -68,9 +68,10 @@ package struct AggregateBody: OperationBody {
     package init(_ document: Document) { self.document = document }
 
     /// - Parameter isAnswer: whether the results go to a client as they are, and so must have a document's size.
+    /// - Parameter isRanked: see ``FindBody/isRanked``.
     package init(
         stages: [Document], batchSize: Int64? = nil, hint: Value? = nil, variables: Document? = nil,
-        collation: Document? = nil, allowsDiskUse: Bool = true, isAnswer: Bool = false
+        collation: Document? = nil, allowsDiskUse: Bool = true, isAnswer: Bool = false, isRanked: Bool = false
     ) {
         var builder = DocumentBuilder()
         builder.append("pipeline", Value(listing: stages))
@@ -80,6 +81,7 @@ package struct AggregateBody: OperationBody {
         if let collation { builder.append("collation", .document(collation)) }
         if !allowsDiskUse { builder.append("allowDiskUse", false) }
         if isAnswer { builder.append("isAnswer", true) }
+        if isRanked { builder.append("ranked", true) }
         document = builder.finish()
     }
 
@@ -98,6 +100,7 @@ package struct AggregateBody: OperationBody {
     }
 
     package var hasHint: Bool { document["hint"] != nil }
+    package var isRanked: Bool { document["ranked"]?.isTruthy == true }
     package var isAnswer: Bool { document["isAnswer"]?.isTruthy == true }
 }
 

@@ -155,3 +155,14 @@ package struct ValidationReply: OperationBody {
         (part["missing"]?.int64Exactly ?? 0, part["extra"]?.int64Exactly ?? 0)
     }
 }
+
+/// Asks whether a group's part of a collection agrees with its indexes, or only which documents share a value in one.
+package struct ValidateBody: OperationBody {
+    package let document: Document
+
+    package init(_ document: Document) { self.document = document }
+
+    package init(duplicatesIn index: IndexID) { document = ["duplicatesIn": .int32(Int32(index.rawValue))] }
+
+    package var duplicatesIn: IndexID? { document["duplicatesIn"]?.intExactly.map { IndexID(UInt16(clamping: $0)) } }
+}

@@ -62,12 +62,13 @@ package struct StepReply: OperationBody {
     package init(_ document: Document) { self.document = document }
 
     /// - Parameter resume: nil at the end.
-    package init(scanned: Int, resume: ArraySlice<UInt8>? = nil, slots: Int? = nil) {
+    package init(scanned: Int, resume: ArraySlice<UInt8>? = nil, slots: Int? = nil, births: BirthList? = nil) {
         var builder = DocumentBuilder()
         builder.append("done", resume == nil)
         builder.append("scanned", Int32(scanned))
         if let resume { builder.append("resume", .binary(Binary(resume))) }
         if let slots { builder.append("slots", Int32(slots)) }
+        if let births { builder.append("births", .binary(births.binary)) }
         document = builder.finish()
     }
 
@@ -78,6 +79,8 @@ package struct StepReply: OperationBody {
     package var scanned: Int64 { number("scanned") }
     /// How many of the group's slots of the collection are done.
     package var slots: Int? { document["slots"]?.intExactly }
+    /// Of the `count` documents of a copy's page, if their records have any.
+    package func births(count: Int) -> BirthList? { BirthList(document["births"], count: count) }
 }
 
 /// Asks for one step of deleting documents whose date in an index's field is past.

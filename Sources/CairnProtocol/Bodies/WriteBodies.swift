@@ -9,7 +9,7 @@ package struct WriteBody: OperationBody {
     package init(
         isOrdered: Bool = true, part: Int32 = 0, variables: Document? = nil, bypassesValidation: Bool = false,
         keepsEmptyTimestamps: Bool = false, wantsEach: Bool = false, needsLast: Bool = false,
-        makesWay: Bool? = nil
+        makesWay: Bool? = nil, births: BirthList? = nil
     ) {
         var body = Document()
         if !isOrdered { body.append("ordered", false) }
@@ -20,6 +20,7 @@ package struct WriteBody: OperationBody {
         if wantsEach { body.append("each", true) }
         if needsLast { body.append("needsLast", true) }
         if let makesWay { body.append("background", .bool(makesWay)) }
+        if let births { body.append("births", .binary(births.binary)) }
         document = body
     }
 
@@ -39,6 +40,8 @@ package struct WriteBody: OperationBody {
     package var needsLast: Bool { document["needsLast"]?.asBool == true }
     /// Of a write that fills a collection's copy: whether clients go first. Nil for a client's write.
     package var makesWay: Bool? { document["background"]?.asBool }
+    /// Of the documents that its `count` statements may insert; nil where the group is to give them.
+    package func births(count: Int) -> BirthList? { BirthList(document["births"], count: count) }
 }
 
 /// What came of `insert`, `update` or `delete`. An index counts within the documents of the request.

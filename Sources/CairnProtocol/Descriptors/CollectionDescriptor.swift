@@ -20,8 +20,8 @@ public struct Chunk: Hashable, Sendable {
 ///
 /// The meta group owns descriptors and raises the epoch with every change; a data group keeps the copy that it was
 /// given last in its own log. As a document: `{_id: id, uuid, db, name, epoch: int64, options, indexes: […],
-/// nextIndexID, shardKey, placement, chunks: [{from, to, group}], clustered?, sealed?, retriesUntil?: date,
-/// readableSince?: int64, createdAt?: int64, copy?}`.
+/// nextIndexID, shardKey, placement, chunks: [{from, to, group}], clustered?, sealed?,
+/// retriesUntil?: date, readableSince?: int64, createdAt?: int64, copy?}`.
 ///
 /// - Invariant: chunks are sorted, disjoint, and cover every slot.
 /// - Invariant: no two indexes share an id, and every id is below ``nextIndexID``.
@@ -42,7 +42,7 @@ public struct CollectionDescriptor: Hashable, Sendable {
     public var epoch: UInt64
     /// What `create` was given: validator, validationLevel, validationAction…
     public var options: Document
-    /// The indexes besides the one on `_id`, which records themselves are.
+    /// The indexes besides the one on `_id`, which the ``layout`` provides.
     public var indexes: [IndexDescriptor]
     /// The number for the next index; never goes down, so that no number is used twice.
     public var nextIndexID: UInt16
@@ -50,10 +50,7 @@ public struct CollectionDescriptor: Hashable, Sendable {
     public var shardKey: Document
     public var placement: Placement
     public var chunks: [Chunk]
-    /// Whether a group keeps its documents in the order of their `_id`, under slot 0, instead of that of their slots:
-    /// what is written one after the other lies together, and ranges of `_id` can be read. Given once; collections of
-    /// early builds have the other order.
-    public let isClustered: Bool
+    public let layout: RecordLayout
     /// Whether its groups refuse writes, because it is being copied.
     public var isSealed = false
     /// In a collection that took another's place: until when a client may try a write again that the groups of the
@@ -71,7 +68,7 @@ public struct CollectionDescriptor: Hashable, Sendable {
     public init(
         id: CollectionID, uuid: [UInt8], database: String, name: String, epoch: UInt64 = 1,
         options: Document = Document(), indexes: [IndexDescriptor] = [], placement: Placement = .spread,
-        isClustered: Bool = false, chunks: [Chunk]
+        layout: RecordLayout = .bySlot, chunks: [Chunk]
     ) {
         self.id = id
         self.uuid = uuid
@@ -83,9 +80,13 @@ public struct CollectionDescriptor: Hashable, Sendable {
         self.nextIndexID = (indexes.map(\.id.rawValue).max() ?? 0) + 1
         self.shardKey = CollectionDescriptor.defaultShardKey
         self.placement = placement
-        self.isClustered = isClustered
+        self.layout = layout
         self.chunks = chunks
     }
+
+    /// Marks ``RecordLayout/byBirth`` in the stored options. A router of level 6, which a program with `CairnClient` may
+    /// have for long, drops the fields of a descriptor that it does not know, but hands all options on.
+    private static let birthsOption = "$births"
 
     /// `{_id: 1}`.
     public static var defaultShardKey: Document { ["_id": 1] }
@@ -139,7 +140,7 @@ public struct CollectionDescriptor: Hashable, Sendable {
         builder.append("db", .string(BSONString(database)))
         builder.append("name", .string(BSONString(name)))
         builder.append("epoch", .int64(Int64(bitPattern: epoch)))
-        builder.append("options", .document(options))
+        builder.append("options", .document(layout == .byBirth ? options.appending(Self.birthsOption, true) : options))
         builder.append("indexes", .array(BSONArray(indexes.map { .document($0.document) })))
         builder.append("nextIndexID", .int32(Int32(nextIndexID)))
         builder.append("shardKey", .document(shardKey))
@@ -152,7 +153,7 @@ public struct CollectionDescriptor: Hashable, Sendable {
             return .document(builder.finish())
         }
         builder.append("chunks", .array(BSONArray(chunkValues)))
-        if isClustered { builder.append("clustered", .bool(true)) }
+        if layout == .byID { builder.append("clustered", .bool(true)) }
         if isSealed { builder.append("sealed", .bool(true)) }
         if let retriesUntil { builder.append("retriesUntil", .date(milliseconds: retriesUntil)) }
         if createdAt != .zero { builder.append("createdAt", Value(bitsOf: createdAt.rawValue)) }
@@ -175,10 +176,14 @@ public struct CollectionDescriptor: Hashable, Sendable {
         guard let epoch = document["epoch"]?.int64Exactly else { throw missing("epoch") }
         guard case .array(let indexes)? = document["indexes"] else { throw missing("indexes") }
         guard case .array(let chunks)? = document["chunks"] else { throw missing("chunks") }
+        let options = document["options"]?.asDocument ?? Document()
+        let hasBirths = options.contains(Self.birthsOption)
+        // A copy that such a router makes has the original's options, and is clustered.
+        let layout: RecordLayout = document["clustered"] == true ? .byID : hasBirths ? .byBirth : .bySlot
         self.init(
             id: CollectionID(id), uuid: Array(uuid.data), database: database, name: name,
-            epoch: UInt64(bitPattern: epoch), isClustered: document["clustered"]?.asBool ?? false, chunks: [])
-        if case .document(let options)? = document["options"] { self.options = options }
+            epoch: UInt64(bitPattern: epoch), options: hasBirths ? options.removing(Self.birthsOption) : options,
+            layout: layout, chunks: [])
         if case .document(let shardKey)? = document["shardKey"] { self.shardKey = shardKey }
         guard self.shardKey == CollectionDescriptor.defaultShardKey else { throw missing("shardKey (only {_id: 1})") }
         guard let placement = document["placement"]?.stringValue.flatMap(Placement.init(rawValue:)) else {

@@ -38,7 +38,7 @@ public struct CollectionID: RawRepresentable, Hashable, Comparable, Sendable, Cu
 
 /// The number of an index within its collection.
 ///
-/// Zero is the place of the documents themselves, filed under slot and `_id`. Numbers are never used twice in the life
+/// Zero is the place of the documents themselves (``RecordLayout``). Numbers are never used twice in the life
 /// of a collection: entries of a dropped index may still be read by a cursor of an older version, and must not pass for
 /// entries of a younger index.
 public struct IndexID: RawRepresentable, Hashable, Comparable, Sendable, CustomStringConvertible {
@@ -56,6 +56,9 @@ public struct IndexID: RawRepresentable, Hashable, Comparable, Sendable, CustomS
 
     /// The documents themselves.
     public static let records = IndexID(0)
+
+    /// The index on `_id` of a collection whose records are by birth.
+    package static let ids = IndexID(0xFFFA)
 
     @inlinable
     public static func < (left: IndexID, right: IndexID) -> Bool {

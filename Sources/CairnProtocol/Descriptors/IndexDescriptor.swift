@@ -6,7 +6,7 @@ import CairnBSON
 public struct IndexDescriptor: Hashable, Sendable {
     public var id: IndexID
     public var name: String
-    /// Field paths with 1, -1 or `"hashed"`, in order; or one wildcard path.
+    /// Field paths with 1, -1 or `"hashed"`, in order. One may be a wildcard.
     public var key: Document
     public var isUnique: Bool
     /// Documents that have none of the fields are left out.
@@ -30,6 +30,16 @@ public struct IndexDescriptor: Hashable, Sendable {
         self.options = options
     }
 
+    /// Whether it is to become unique: it takes no new duplicate, and may have old ones.
+    public var preparesUnique: Bool { options["prepareUnique"]?.isTruthy ?? false }
+
+    public var refusesDuplicates: Bool { isUnique || preparesUnique }
+
+    /// Whether nodes below ``Level/safeguards`` could not keep it.
+    package var needsSafeguards: Bool {
+        preparesUnique || key.count > 1 && key.contains { $0.name == "$**" || $0.name.string.hasSuffix(".$**") }
+    }
+
     /// The planner passes it over; it is kept up to date and does all else that an index does.
     public var isHidden: Bool { options["hidden"]?.isTruthy ?? false }
 
@@ -44,7 +54,7 @@ public struct IndexDescriptor: Hashable, Sendable {
 
     /// Whether only one group can keep it: documents with equal values are in one group only where `_id` is among the
     /// fields, and is compared by its bytes.
-    public var needsOneGroup: Bool { isUnique && (!key.contains("_id") || collation != nil) }
+    public var needsOneGroup: Bool { refusesDuplicates && (!key.contains("_id") || collation != nil) }
 
     public var document: Document {
         var builder = DocumentBuilder()

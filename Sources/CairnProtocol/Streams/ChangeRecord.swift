@@ -3,7 +3,7 @@ import CairnBSON
 /// One change of one document, as a group's change log stores it and routers get it.
 ///
 /// `{k: kind, c: collection, e: epoch, ns, u: uuid, id, s?: session, n?: number, w?: session, d?: description,
-/// b?: before, a?: after, l?: true}`. The name is the one that the group knew then. The session is `s` for a
+/// b?: before, a?: after, l?: true, o?: birth}`. The name is the one that the group knew then. The session is `s` for a
 /// transaction and `w` for a retryable write.
 package struct ChangeRecord: OperationBody {
     package enum Kind: Int32, Sendable {
@@ -19,7 +19,7 @@ package struct ChangeRecord: OperationBody {
     /// - Parameter description: of an update; a change without one is a replacement.
     package init(
         from old: Document?, to new: Document?, description: Document?, in collection: CollectionDescriptor,
-        by stamp: SessionStamp? = nil, isTransaction: Bool = false
+        by stamp: SessionStamp? = nil, isTransaction: Bool = false, birth: Birth? = nil
     ) {
         let kind: Kind = old == nil ? .insert : new == nil ? .delete : description == nil ? .replace : .update
         // Routers work out what happened to a collection from its entries before and after.
@@ -47,6 +47,7 @@ package struct ChangeRecord: OperationBody {
         if let before { builder.append("b", before) }
         if let after { builder.append("a", after) }
         if hasNewLongOptions { builder.append("l", true) }
+        if kind == .insert, let birth { builder.append("o", Value(bitsOf: birth.rawValue)) }
         document = builder.finish()
     }
 
@@ -80,6 +81,8 @@ package struct ChangeRecord: OperationBody {
     }
     /// MongoDB's `updateDescription`.
     package var description: Document? { document["d"]?.asDocument }
+    /// Of an inserted document.
+    package var birth: Birth? { unsigned("o").map { Birth($0) } }
     package var before: Document? { document["b"]?.asDocument }
     package var after: Document? { document["a"]?.asDocument }
     /// Whether ``after`` is a whole entry of the catalog. Otherwise its ``longOptions`` are left out, and as before.

@@ -201,6 +201,14 @@ struct AccumulatorSpecification: Sendable {
         }
     }
 
+    /// Whether its result shows in which order it has taken its values.
+    var dependsOnOrder: Bool {
+        switch kind {
+        case .first, .last, .push, .mergeObjects, .several(.first, _), .several(.last, _): true
+        default: false
+        }
+    }
+
     /// Whether what an accumulator holds depends on what it has taken.
     var grows: Bool {
         switch kind {

@@ -14,6 +14,8 @@ extension Pipeline {
         /// When each shard's results come in an order: that order, and what is left of `merge` for one who merges the
         /// streams by it instead of sorting again.
         public let sorted: (by: SortSpecification, merge: [Document])?
+        /// False where each shard's results are made of several documents, and so have no place among the others'.
+        public var keepsDocuments = true
     }
 
     /// Whether all that it needs of other collections is what plain `$lookup`s look for: documents with the value of a field.
@@ -28,7 +30,9 @@ extension Pipeline {
     ///
     /// - Parameter keepsID: whether what the groups give is merged by `_id`. Then a stage that takes it away, or puts something else in
     ///   its place, runs after the merge, unless a later stage leaves nothing of the order.
-    public func split(keepsID: Bool = false) -> Split {
+    /// - Parameter keepsOrder: whether the shards' documents are interleaved in the collection's order. Then a group
+    ///   whose result depends on that order runs after the merge.
+    public func split(keepsID: Bool = false, keepsOrder: Bool = false) -> Split {
         var shard: [Document] = []
         var isNarrow = false
         for (index, step) in steps.enumerated() {
@@ -60,16 +64,18 @@ extension Pipeline {
                 var own = shard + [step.source]
                 if let limit { own.append(["$limit": .int64(Int64(limit))]) }
                 return Split(shard: own + narrowing, merge: [step.source] + rest, sorted: (order, rest))
-            case .group(let group):
+            case .group(let group) where !keepsOrder || !group.accumulators.contains(where: \.dependsOnOrder):
                 return Split(
                     shard: shard + [["$_internalGroupPartial": .document(group.source)]],
-                    merge: [["$_internalGroupMerge": .document(group.source)]] + rest, sorted: nil)
+                    merge: [["$_internalGroupMerge": .document(group.source)]] + rest, sorted: nil,
+                    keepsDocuments: false)
             case .sample:
                 return Split(
-                    shard: shard + [step.source] + narrowing, merge: [step.source] + rest, sorted: nil)
+                    shard: shard + [step.source] + narrowing, merge: [step.source] + rest, sorted: nil,
+                    keepsDocuments: false)
             case .lookup:
                 if let (own, joined) = splitCountingEqual(from: index) {
-                    return Split(shard: shard + own, merge: joined, sorted: nil)
+                    return Split(shard: shard + own, merge: joined, sorted: nil, keepsDocuments: false)
                 }
                 return Split(shard: shard + narrowing, merge: [step.source] + rest, sorted: nil)
             default: return Split(shard: shard + narrowing, merge: [step.source] + rest, sorted: nil)

@@ -114,6 +114,8 @@ public struct Pipeline: Sendable {
                 continue
             }
             steps += parsed
+            // Groups come in no order that all ways of computing them share, so later sorts go by their `_id`s.
+            for case .group in parsed.lazy.map(\.stage) { parser.context.hasBirths = false }
         }
         self.steps = try Self.optimized(steps)
         self.output = output
@@ -176,8 +178,22 @@ public struct Pipeline: Sendable {
     /// A running instance. It belongs to whoever made it and is used from one place at a time.
     ///
     /// - Parameter isMeasured: whether it counts what each stage gives; see ``PipelineExecutor/reports``.
-    public func makeExecutor(isMeasured: Bool = false) -> PipelineExecutor {
-        PipelineExecutor(self, isMeasured: isMeasured)
+    /// - Parameter rankOfInput: tells the rank of the document that was fed last. They have to be fed one by one then.
+    public func makeExecutor(isMeasured: Bool = false, rankOfInput: (() -> [UInt8])? = nil) -> PipelineExecutor {
+        PipelineExecutor(self, isMeasured: isMeasured, rankOfInput: rankOfInput)
+    }
+
+    /// The sort that can tell ties apart by the ranks of the input, since each stage before it passes a document on
+    /// before it takes the next. Any other sort that ``SortSpecification/ranksTies`` leaves them as they come.
+    public var rankedSort: (place: Int, order: SortSpecification)? {
+        for (place, step) in steps.enumerated() {
+            switch step.stage {
+            case .match, .transform, .unwind, .redact, .limit, .skip: continue
+            case .sort(let order, _) where order.ranksTies: return (place, order)
+            default: return nil
+            }
+        }
+        return nil
     }
 
     /// The paths of its input that the pipeline looks at; nil when it may look at anything.

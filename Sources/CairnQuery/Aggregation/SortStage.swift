@@ -1,8 +1,13 @@
 import CairnBSON
 
-/// `$sort`: documents that are equal to the order come by `_id`; with a known limit it holds no more than twice that many documents.
+/// `$sort`, by a ``DocumentSorter``.
 final class SortRunner: BlockingRunner {
     private var sorter: DocumentSorter
+    /// Tells the rank of the document at hand, where this is the pipeline's ``Pipeline/rankedSort``.
+    var rankOfInput: (() -> [UInt8])?
+
+    /// Of the document that it has given last.
+    var rank: [UInt8] { Array(sorter.rank) }
 
     init(_ order: SortSpecification, limit: Int?, _ upstream: StageRunner, _ context: QueryContext) {
         sorter = DocumentSorter(
@@ -12,7 +17,7 @@ final class SortRunner: BlockingRunner {
 
     override var spillCount: Int? { sorter.spillCount }
 
-    override func take(_ document: Document) throws(QueryError) { try sorter.add(document) }
+    override func take(_ document: Document) throws(QueryError) { try sorter.add(document, rank: rankOfInput?() ?? []) }
 
     override func finishInput() throws(QueryError) { try sorter.finish() }
 

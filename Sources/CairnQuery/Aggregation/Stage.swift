@@ -219,7 +219,12 @@ public final class PipelineExecutor {
         weak var runner: StageRunner?
     }
 
-    init(_ pipeline: Pipeline, isMeasured: Bool = false) {
+    private let rankOfInput: (() -> [UInt8])?
+    private weak var rankedSort: SortRunner?
+
+    init(_ pipeline: Pipeline, isMeasured: Bool = false, rankOfInput: (() -> [UInt8])? = nil) {
+        self.rankOfInput = rankOfInput
+        let rankedPlace = rankOfInput == nil ? nil : pipeline.rankedSort?.place
         input = InputRunner()
         memory = pipeline.context.memory
         remains = pipeline.remains
@@ -228,6 +233,10 @@ public final class PipelineExecutor {
             if case .unwind(let unwind) = step.stage, (runner as? LookupRunner)?.absorb(unwind) == true { continue }
             runner = step.stage.makeRunner(upstream: runner, context: pipeline.context, index: index)
             runners.append(WeakRunner(runner: runner))
+            if index == rankedPlace, let sort = runner as? SortRunner {
+                sort.rankOfInput = rankOfInput
+                rankedSort = sort
+            }
             guard isMeasured else { continue }
             let counter = MeasuredRunner(runner, source: step.source)
             measured.append(counter)
@@ -238,6 +247,9 @@ public final class PipelineExecutor {
 
     /// What each stage did up to now; empty unless the executor was made to measure.
     public var reports: [StageReport] { measured.map(\.report) }
+
+    /// The rank of the last result, if no stage but its ``Pipeline/rankedSort`` holds more than one document.
+    public var rank: [UInt8] { rankedSort?.rank ?? rankOfInput?() ?? [] }
 
     /// Gives documents of the collection.
     public func feed(_ documents: [Document]) { input.feed(documents) }

@@ -4,7 +4,7 @@ import CairnBSON
 struct StageParser {
     typealias Parse = @Sendable (inout StageParser, Value, String) throws(QueryError) -> [Pipeline.Step]
 
-    let context: QueryContext
+    var context: QueryContext
     let allowsInternal: Bool
     let depth: Int
     let place: Place
@@ -48,7 +48,7 @@ struct StageParser {
                 throw QueryError(ErrorCode(15976), "$sort stage must have at least one sort key")
             }
             let order = try SortSpecification(parsing: document, collation: parser.context.collation)
-                .breakingTies(as: parser.context.indexKeys)
+                .breakingTies(as: parser.context.indexKeys, byRank: parser.context.hasBirths)
             guard order.natural == nil else {
                 throw QueryError(.badValue, "$natural is not allowed in the $sort stage")
             }

@@ -61,7 +61,7 @@ enum ExpressionOperators {
     static let refused: [String: Parse] = [
         "$function": refusal("this server runs no JavaScript"),
         "$accumulator": refusal("this server runs no JavaScript"),
-        "$meta": refusal("there are no text or vector indexes"),
+        "$meta": { (_, value, _) throws(QueryError) in throw try Metadata(parsing: value).refusal },
     ]
 
     private static func refusal(_ reason: String) -> Parse {

@@ -5,8 +5,8 @@ import CairnBSON
 /// A path through an array gives a key for each element (a multikey index); an empty array gives undefined, a missing
 /// field null. Only one array of a document may be spread out by one index.
 ///
-/// A *hashed* field is kept as the hash of its value and may lead through no array. A *wildcard* index has a key of two
-/// values for each value of a document: the path, and what is there; see ``WildcardPaths``.
+/// A *hashed* field is kept as the hash of its value and may lead through no array. A *wildcard* field gives two values of
+/// a key for each value of a document: the path, and what is there; see ``WildcardPaths``.
 public struct IndexKeyExtractor: Sendable {
     public let pattern: Document
     /// Skip documents that have none of the fields.
@@ -46,7 +46,11 @@ public struct IndexKeyExtractor: Sendable {
             self.wildcard = wildcard
             paths = []
             hashedField = nil
-            isDescending = [false, try Self.direction(of: pattern.first!.value) == .descending]
+            var descending = try pattern.map { (field) throws(QueryError) in
+                try Self.direction(of: field.value) == .descending
+            }
+            descending.insert(false, at: wildcard.place)
+            isDescending = descending
             return
         }
         wildcard = nil
@@ -159,7 +163,7 @@ public struct IndexKeyExtractor: Sendable {
     /// Appends one value of a key as the index keeps it: under a collation with keys in the place of strings.
     public func append(_ value: Value, field: Int, to bytes: inout [UInt8]) {
         // The path of a wildcard key is no value of the document.
-        if let collation, wildcard == nil || field > 0 {
+        if let collation, field != wildcard?.place {
             append(folded: collation.folded(value), field: field, to: &bytes)
         } else {
             append(folded: value, field: field, to: &bytes)
@@ -230,7 +234,7 @@ public struct IndexKeyExtractor: Sendable {
 
     public func extract(from document: Document) throws(QueryError) -> Extraction {
         if let condition, try !condition.filter().matches(document) { return .none }
-        if paths.isEmpty, let followed = followWildcard(in: document) { return followed }
+        if paths.isEmpty, let followed = try followWildcard(in: document) { return followed }
         var fields: [Field] = []
         fields.reserveCapacity(paths.count)
         var isAnyThere = false
@@ -257,8 +261,8 @@ public struct IndexKeyExtractor: Sendable {
 
     /// Inlined, it would have every index copy ``wildcard`` for each document.
     @inline(never)
-    private func followWildcard(in document: Document) -> Extraction? {
-        guard let (keys, isMultikey) = wildcard?.keys(of: document) else { return nil }
+    private func followWildcard(in document: Document) throws(QueryError) -> Extraction? {
+        guard let (keys, isMultikey) = try wildcard?.keys(of: document) else { return nil }
         return .spread(keys, isMultikey: isMultikey)
     }
 }
@@ -292,23 +296,23 @@ private struct ArraySpread {
 
     private mutating func step(_ slots: [Slot]) throws(QueryError) {
         var slots = slots
-        var arrayPrefix: ArraySlice<FieldPath.Component>?
+        var outermost: (prefix: ArraySlice<FieldPath.Component>, array: BSONArray)?
         for index in slots.indices {
-            let reached = resolve(slots[index], paths[index])
-            slots[index] = reached
-            guard case .open(.array, let next) = reached else { continue }
-            let prefix = paths[index].components[..<next]
-            if let arrayPrefix, arrayPrefix != prefix {
-                throw QueryError(
-                    .cannotIndexParallelArrays,
-                    "cannot index parallel arrays [\(prefix.last?.name ?? "")] [\(arrayPrefix.last?.name ?? "")]")
+            slots[index] = resolve(slots[index], paths[index])
+            guard case .open(.array(let array), let next) = slots[index], next < outermost?.prefix.count ?? .max else {
+                continue
             }
-            arrayPrefix = prefix
+            outermost = (paths[index].components[..<next], array)
         }
-        guard let arrayPrefix, let array = array(in: slots) else {
+        guard let (arrayPrefix, array) = outermost else {
             if skipsMissing, slots.allSatisfy({ if case .missing = $0 { true } else { false } }) { return }
             keys.append(slots.map { if case .done(let value) = $0 { value } else { .null } })
             return
+        }
+        for case (let path, .open(_, let next)) in zip(paths, slots) where !path.components.starts(with: arrayPrefix) {
+            throw QueryError(
+                .cannotIndexParallelArrays,
+                "cannot index parallel arrays [\(path.components[next - 1].name)] [\(arrayPrefix.last?.name ?? "")]")
         }
         isMultikey = true
         if array.isEmpty {
@@ -323,7 +327,8 @@ private struct ArraySpread {
         for element in array {
             var next = slots
             for index in slots.indices {
-                guard case .open(_, let component) = slots[index] else { continue }
+                // An array that a position in this one has led to is spread in a later step.
+                guard case .open(_, let component) = slots[index], component == arrayPrefix.count else { continue }
                 if component == paths[index].components.count {
                     next[index] = .done(element)
                     foundAny = true
@@ -335,13 +340,6 @@ private struct ArraySpread {
             }
             try step(next)
         }
-    }
-
-    private func array(in slots: [Slot]) -> BSONArray? {
-        for slot in slots {
-            if case .open(.array(let array), _) = slot { return array }
-        }
-        return nil
     }
 
     /// Follows a path until it ends, is missing or stands before an array that has to be spread.

@@ -7,6 +7,9 @@ import CairnBSON
 /// array is one value. An empty document is kept as it is, an empty array as undefined. A field that is missing has no
 /// key, so what a missing field would match cannot be found here.
 ///
+/// In a compound index each key also has the values of the other fields, which may lead through no array. A document
+/// without any value for the wildcard has one key with `(MinKey, MinKey)`, so that it is found by those.
+///
 /// - Invariant: exactly one of a subtree (`a.$**`) and a projection limits the paths; `_id` is out unless it is named.
 public struct WildcardPaths: Sendable {
     /// The whole document is below it when nil.
@@ -16,12 +19,16 @@ public struct WildcardPaths: Sendable {
     /// Whether the listed paths are those that are in, or those that are out.
     private let isInclusion: Bool
     private let includesID: Bool
+    /// How many fields of the index come before the wildcard.
+    public let place: Int
+    /// All fields of the index but the wildcard.
+    private let others: [FieldPath]
 
     /// Documents nested deeper are kept whole, so that no document exhausts the stack.
     private static let depthMax = 200
 
     /// - Returns: nil when the pattern is not that of a wildcard index.
-    /// - Throws: code 2, 9, 67 or 238 for what cannot be such an index.
+    /// - Throws: MongoDB's codes for what cannot be such an index.
     init?(pattern: Document, projection: Document?) throws(QueryError) {
         let wild = pattern.filter { $0.name == "$**" || $0.name.string.hasSuffix(".$**") }
         guard let field = wild.first else {
@@ -32,14 +39,13 @@ public struct WildcardPaths: Sendable {
             return nil
         }
         guard wild.count == 1 else {
-            throw QueryError(.cannotCreateIndex, "Wildcard indexes can contain only one wildcard field")
+            throw QueryError(ErrorCode(7_246_201), "Wildcard indexes can contain only one wildcard field")
         }
-        guard pattern.count == 1 else {
-            throw QueryError(.notImplemented, "compound wildcard indexes are not supported")
+        if let wrong = pattern.first(where: { !$0.value.isNumber }) {
+            throw QueryError(.cannotCreateIndex, "Wildcard index fields must be numbers, not \(wrong.value.type.alias)")
         }
-        guard field.value.isNumber else {
-            throw QueryError(.cannotCreateIndex, "Wildcard index fields must be numbers, not \(field.value.type.alias)")
-        }
+        place = pattern.prefix { $0.name != field.name }.count
+        others = pattern.count == 1 ? [] : try IndexKeyExtractor(pattern: pattern.removing(field.name.string)).paths
         let name = field.name.string
         if name == "$**" {
             subtree = nil
@@ -58,6 +64,12 @@ public struct WildcardPaths: Sendable {
             listed = PathTree([])
             isInclusion = false
             includesID = subtree != nil
+            guard subtree != nil || others.isEmpty else {
+                throw QueryError(
+                    .cannotCreateIndex,
+                    "Compound wildcard indexes on all fields must also specify 'wildcardProjection' option")
+            }
+            try checkOthers()
             return
         }
         guard subtree == nil else {
@@ -68,6 +80,17 @@ public struct WildcardPaths: Sendable {
             throw QueryError(.failedToParse, "The 'wildcardProjection' field can't be an empty object")
         }
         (listed, isInclusion, includesID) = try Self.parse(projection)
+        try checkOthers()
+    }
+
+    private func checkOthers() throws(QueryError) {
+        for path in others {
+            let verdict = verdict(path.components.map(\.name))
+            guard verdict == .all || verdict == .some && subtree == nil && !isInclusion else { continue }
+            throw QueryError(
+                ErrorCode(subtree != nil ? 7_246_204 : isInclusion ? 7_246_208 : 7_246_209),
+                "the wildcard field of a compound index must leave out its field '\(path)'")
+        }
     }
 
     private static func parse(_ projection: Document) throws(QueryError) -> (PathTree, Bool, Bool) {
@@ -122,7 +145,7 @@ public struct WildcardPaths: Sendable {
 
     func mayChange(with touched: [String]) -> Bool {
         guard let subtree else { return true }
-        return touched.contains(where: subtree.sharesHead)
+        return (others + [subtree]).contains { touched.contains(where: $0.sharesHead) }
     }
 
     private static func begins(_ path: FieldPath, with prefix: FieldPath) -> Bool {
@@ -133,12 +156,24 @@ public struct WildcardPaths: Sendable {
     // MARK: - Keys
 
     /// The keys of a document, and whether one of them comes out of an array.
-    func keys(of document: Document) -> (keys: [[Value]], isMultikey: Bool) {
+    ///
+    /// - Throws: code 7246301 when one of the other fields leads through an array.
+    func keys(of document: Document) throws(QueryError) -> (keys: [[Value]], isMultikey: Bool) {
         var walk = Walk(paths: self)
         walk.enter(document, [], "", depth: 0)
-        guard walk.isMultikey else { return (walk.keys, false) }
         var seen: Set<[Value]> = []
-        return (walk.keys.filter { seen.insert($0).inserted }, true)
+        let keys = walk.isMultikey ? walk.keys.filter { seen.insert($0).inserted } : walk.keys
+        guard !others.isEmpty else { return (keys, walk.isMultikey) }
+        let values = try others.map { (path) throws(QueryError) -> Value in
+            switch path.plainValue(in: document) {
+            case .value(let value, _): return value
+            case .missing: return .null
+            case .array:
+                throw QueryError(ErrorCode(7_246_301), "field \(path) cannot be indexed as an array (multikey)")
+            }
+        }
+        let pairs: [[Value]] = keys.isEmpty ? [[.minKey, .minKey]] : keys
+        return (pairs.map { Array(values[..<place]) + $0 + values[place...] }, walk.isMultikey)
     }
 
     private enum Verdict { case all, some, none }

@@ -15,14 +15,19 @@ public struct Projection: Sendable {
     public let positionalPath: String?
     /// The paths that are kept, when the projection does nothing else: what a covering index must have. `_id` included.
     public let includedPaths: [String]?
+    /// The fields of a `find` that get what is known about a document. The caller gives it to ``addingMetadata(to:of:sort:recordID:)``.
+    private var metadata: [(path: FieldPath, kind: Metadata)] = []
     private var remains: Remains?
 
+    /// - Parameter allowsMetadata: whether the caller has what `$meta` asks for.
     /// - Throws: MongoDB's codes 31249 to 31256 and their neighbours.
     public init(
-        parsing document: Document, kind: Kind = .find, context: QueryContext = QueryContext()
+        parsing document: Document, kind: Kind = .find, context: QueryContext = QueryContext(),
+        allowsMetadata: Bool = false
     ) throws(QueryError) {
         var scope = VariableScope(context)
         try self.init(parsing: document, kind: kind, scope: &scope)
+        if let refused = metadata.first, !allowsMetadata { throw refused.kind.refusal }
     }
 
     init(parsing document: Document, kind: Kind, scope: inout VariableScope) throws(QueryError) {
@@ -45,11 +50,14 @@ public struct Projection: Sendable {
         var tree = try parser.finished()
         isInclusion = parser.isInclusion
         positionalPath = parser.positionalPath
+        metadata = parser.metadata
         if !isInclusion && tree.names.isEmpty { tree.keepsOthers = true }
         self.tree = tree
         includedPaths = isInclusion && !parser.hasMoreThanInclusions ? parser.includedPaths : nil
         remains = .of((tree, includedPaths), parsedFrom: document.byteCount)
     }
+
+    public var hasMetadata: Bool { !metadata.isEmpty }
 
     /// True when applying changes nothing.
     public var isIdentity: Bool { tree == nil }
@@ -62,6 +70,31 @@ public struct Projection: Sendable {
         let result = try tree.apply(to: document, .init(root: document))
         guard let positionalPath, let path = try? FieldPath(positionalPath) else { return result }
         return try Self.narrowed(result, path.components[...], to: matchedIndex)
+    }
+
+    /// A result of ``apply(_:matchedIndex:)`` with the fields that ask for `$meta`.
+    ///
+    /// - Parameters:
+    ///   - original: the document that it was made of.
+    ///   - sort: the query's order.
+    public func addingMetadata(
+        to result: Document, of original: Document, sort: SortSpecification?, recordID: Value
+    ) throws(QueryError) -> Document {
+        var result = result
+        for field in metadata {
+            switch field.kind {
+            case .recordID: result = result.setting(field.path, to: recordID)
+            case .sortKey:
+                result = result.setting(field.path, to: .array(BSONArray(try sort?.keyValues(of: original) ?? [])))
+            }
+        }
+        return result
+    }
+
+    /// - Throws: code 2 when it shows the key of an order that the query does not have.
+    public func check(beside sort: SortSpecification?) throws(QueryError) {
+        guard sort == nil, metadata.contains(where: { $0.kind == .sortKey }) else { return }
+        throw QueryError(.badValue, "cannot use sortKey $meta projection without a sort")
     }
 
     /// The document with one element of the first array on the path.
@@ -98,6 +131,7 @@ struct ProjectionParser {
     private(set) var positionalPath: String?
     private(set) var includedPaths: [String] = []
     private(set) var hasMoreThanInclusions = false
+    private(set) var metadata: [(path: FieldPath, kind: Metadata)] = []
     /// `$slice` and the like neither keep nor drop the other fields.
     private var hasComputed = false
     private var hasElementMatch = false
@@ -249,7 +283,9 @@ struct ProjectionParser {
             try tree.insert(.elementMatch(predicates[0]), at: path)
             return true
         case "$meta":
-            throw QueryError(.notImplemented, "$meta is not supported: there are no text or vector indexes")
+            hasMoreThanInclusions = true
+            metadata.append((path, try Metadata(parsing: value)))
+            return true
         default: return false
         }
     }

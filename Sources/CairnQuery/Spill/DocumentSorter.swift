@@ -3,19 +3,22 @@ import CairnBSON
 /// Sorts documents within a bound of memory; with a limit it keeps no more than twice that many. What does not fit goes to a
 /// ``SpillStore``, in runs that are in order and are merged at the end.
 ///
-/// Documents that are equal to the order come by their `_id` (``SortSpecification/totalKey(of:)``), and without one in the order of their
-/// coming.
+/// Documents that are equal to the order come by their `_id` or rank (``SortSpecification/totalKey(of:)``), and else in the
+/// order of their coming.
 public struct DocumentSorter {
     private struct Entry {
         /// Bytes that order as the documents do.
         let key: [UInt8]
+        /// Where the rank begins, with which the key ends.
+        let rankStart: Int
         /// Keeps documents with equal keys in the order of their coming.
         let sequence: Int
         let document: Document
         /// The first bytes of the key as a number, which settles most comparisons.
         let head: UInt64
 
-        init(_ document: Document, key: [UInt8], sequence: Int) {
+        init(_ document: Document, key: [UInt8], rankStart: Int, sequence: Int) {
+            self.rankStart = rankStart
             self.key = key
             self.sequence = sequence
             self.document = document
@@ -48,6 +51,8 @@ public struct DocumentSorter {
     /// What is left of the documents, once they were in order and nobody asked for them for a while.
     private var laidDown: (any SpillRun)?
     private var given = 0
+    /// Of the document that ``next()`` has given last.
+    public private(set) var rank: ArraySlice<UInt8> = []
 
     /// Times that documents went out of memory.
     public var spillCount: Int { runs?.count ?? 0 }
@@ -67,14 +72,20 @@ public struct DocumentSorter {
         share = MemoryShare(memory)
     }
 
+    /// - Parameter rank: counts if the order ``SortSpecification/ranksTies``.
     /// - Throws: code 292 when the documents do not fit and there is nowhere else to put them.
-    public mutating func add(_ document: Document) throws(QueryError) {
-        let key = try order.totalKey(of: document)
+    public mutating func add(_ document: Document, rank: @autoclosure () -> [UInt8] = []) throws(QueryError) {
+        var key = try order.ranksTies ? order.sortKey(of: document) : order.totalKey(of: document)
         sequence += 1
         if let worst, !key.lexicographicallyPrecedes(worst) { return }
+        let rankStart = key.count
+        if order.ranksTies {
+            key += rank()
+            if let worst, !key.lexicographicallyPrecedes(worst) { return }
+        }
         if document.byteCount > 1 << 10 { try WorkMeter.pass(document.byteCount >> 6) }
         // A copy, because a slice would keep the whole block alive that it was read from.
-        entries.append(Entry(document.compacted(), key: key, sequence: sequence))
+        entries.append(Entry(document.compacted(), key: key, rankStart: rankStart, sequence: sequence))
         bytes += document.byteCount + key.count + 96
         if let limit, entries.count / 2 >= max(limit, 32) { try cut(limit) }
         guard bytes <= bytesMax else { return try spillEntries() }
@@ -104,15 +115,29 @@ public struct DocumentSorter {
         if merge != nil {
             guard given < limit ?? .max, let document = try merge?.next() else { return nil }
             given += 1
-            return document
+            return restore(document)
         }
-        if let laidDown { return try laidDown.next() }
+        if let laidDown { return try laidDown.next().map { restore($0) } }
         guard given < entries.count else {
             letGo()
             return nil
         }
         given += 1
+        rank = entries[given - 1].key[entries[given - 1].rankStart...]
         return entries[given - 1].document
+    }
+
+    /// What is written of an entry when it leaves memory.
+    private func stored(_ entry: Entry) -> Document {
+        guard order.ranksTies else { return entry.document }
+        return RankedDocument(entry.document, rank: Array(entry.key[entry.rankStart...])).encoded
+    }
+
+    private mutating func restore(_ stored: Document) -> Document {
+        guard order.ranksTies else { return stored }
+        let ranked = RankedDocument(encoded: stored)
+        rank = ranked.rank[...]
+        return ranked.document
     }
 
     /// Puts what was not given out yet where it takes no memory, until it is asked for.
@@ -128,7 +153,7 @@ public struct DocumentSorter {
         guard let store, given < entries.count else { return }
         do throws(QueryError) {
             let run = try store.makeRun()
-            for entry in entries[given...] { try run.append(entry.document) }
+            for entry in entries[given...] { try run.append(stored(entry)) }
             _ = try run.rest(repeatsLast: false)
             laidDown = run
         } catch { return }
@@ -151,7 +176,7 @@ public struct DocumentSorter {
         try sort()
         if let limit, entries.count > limit { entries.removeSubrange(limit...) }
         let run = try spill.makeRun()
-        for entry in entries { try run.append(entry.document) }
+        for entry in entries { try run.append(stored(entry)) }
         entries = []
         bytes = 0
         share.letGo()

@@ -48,6 +48,16 @@ extension GroupCaller {
         }
     }
 
+    /// As ``isAt(_:)``, but a new cluster gets a moment in which its nodes hear of each other. That is waited for once.
+    func settles(at needed: Level) async -> Bool {
+        if level < .previous, !hasAwaitedLevel {
+            let end = clock.nanoseconds + Self.levelPatienceNanoseconds
+            while await !isAt(.previous), clock.nanoseconds < end { await sleep(nanoseconds: 20_000_000) }
+            hasAwaitedLevel = true
+        }
+        return await isAt(needed)
+    }
+
     /// Whether the cluster has that level by now.
     func isAt(_ needed: Level) async -> Bool {
         if level < needed { await askForLevel?() }

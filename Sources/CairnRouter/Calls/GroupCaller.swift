@@ -26,6 +26,10 @@ package final class GroupCaller {
     package var askForLevel: (() async -> Void)?
     /// The newest version that groups or clients have named.
     private(set) var time = Version(1)
+    /// Apart from ``time``, which this router's wall clock must not move.
+    private var births = VersionClock()
+    /// See ``settles(at:)``.
+    var hasAwaitedLevel = false
     /// No version up to this one was too far ahead when the clock was last read.
     private var plausible = Version.zero
 
@@ -85,6 +89,12 @@ package final class GroupCaller {
             time = max(time, version)
         }
         return version <= time
+    }
+
+    /// The first of `count` births, which come after all that this router has given out or heard of.
+    func reserveBirths(_ count: Int) -> Birth {
+        births.advance(to: time)
+        return births.reserveBirths(count, nowMilliseconds: UInt64(clamping: clock.wallMilliseconds))
     }
 
     // MARK: - Numbers

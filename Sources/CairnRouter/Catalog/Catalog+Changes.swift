@@ -6,14 +6,16 @@ import CairnProtocol
 extension Catalog {
     /// Makes a collection.
     ///
+    /// - Parameter layout: nil for what the options and the cluster's level call for.
     /// - Parameter state: ``CatalogEntry/State/filling`` for one that is to take another's place; then hold the entry
     ///   (``CatalogLease``).
     /// - Returns: nil when the name was taken meanwhile.
     func createCollection(
         _ namespace: Namespace, options: Document = Document(), indexes: [IndexDescriptor] = [],
-        placement: CollectionDescriptor.Placement = .spread, chunks: [Chunk]? = nil,
+        placement: CollectionDescriptor.Placement = .spread, chunks: [Chunk]? = nil, layout: RecordLayout? = nil,
         state: CatalogEntry.State = .ready, isCopy: Bool = false, _ context: CommandContext
     ) async throws(QueryError) -> CollectionDescriptor? {
+        let canHaveBirths = await caller.settles(at: .safeguards) && !options.contains("clusteredIndex")
         let id = try await store.nextCollectionID(context)
         var uuid: [UInt8] = []
         for _ in 0..<2 {
@@ -25,7 +27,7 @@ extension Catalog {
         uuid[8] = uuid[8] & 0x3F | 0x80
         var descriptor = CollectionDescriptor(
             id: id, uuid: uuid, database: namespace.database, name: namespace.collection, options: options,
-            indexes: indexes, placement: placement, isClustered: true,
+            indexes: indexes, placement: placement, layout: layout ?? (canHaveBirths ? .byBirth : .byID),
             chunks: chunks ?? self.chunks(for: placement, of: id, namespace.database, options))
         descriptor.isCopy = isCopy
         descriptor.createdAt = caller.time

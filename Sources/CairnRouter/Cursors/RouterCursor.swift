@@ -41,7 +41,7 @@ struct CursorStream {
 
     /// Makes the sort keys of what came, to compare streams by more than their first documents.
     ///
-    /// Documents that are equal to the order come by `_id`. That depends neither on where batches end nor on how many
+    /// Documents that are equal to the order come by rank or `_id`. That depends neither on where batches end nor on how many
     /// documents are wanted, and a node that reads all groups goes by it as well.
     mutating func makeKeys(_ order: SortSpecification) throws(QueryError) {
         var made: [[UInt8]] = []
@@ -288,7 +288,7 @@ final class RouterCursor: RouterPart {
         while remaining != 0 {
             try await yieldSometimes()
             guard let stream = try await nextStream(wanted: wanted, context) else { return nil }
-            guard let document = take(from: stream) else { continue }
+            guard let document = take(from: stream).map(withoutRank) else { continue }
             if let shaped = try shapeInline(document) { return shaped }
             return try await work.offload(context) { [shape] () throws(QueryError) in try shape?.apply(document) }
         }
@@ -305,7 +305,8 @@ final class RouterCursor: RouterPart {
                 ? streams.first.map { $0.buffer.isEmpty } ?? true
                 : streams.contains { $0.buffer.isEmpty && !$0.isExhausted }
             guard !needsFetch, try makeKeysInline(), let stream = order == nil ? 0 : try smallestStream(),
-                let first = streams[stream].buffer.first, let shaped = skip > 0 ? first : try shapeInline(first)
+                let first = streams[stream].buffer.first,
+                let shaped = skip > 0 ? first : try shapeInline(withoutRank(first))
             else { return nil }
             steps += 1
             if take(from: stream) != nil { return shaped }
@@ -320,6 +321,10 @@ final class RouterCursor: RouterPart {
         let (result, left) = meter.run { (Result(catching: work), meter.stepsLeft) }
         steps += (allowed - left) >> 9
         return meter.isSpent ? nil : try result.get()
+    }
+
+    private func withoutRank(_ document: Document) -> Document {
+        order?.ranksTies == true ? RankedDocument(encoded: document).document : document
     }
 
     private func shapeInline(_ document: Document) throws(QueryError) -> Document? {

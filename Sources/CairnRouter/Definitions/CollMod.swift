@@ -4,7 +4,7 @@ import CairnQuery
 
 extension Definitions {
     /// `collMod`: validators, the limits of a capped collection, when documents expire, whether streams get their
-    /// images, and of one index whether it is hidden.
+    /// images, and one index (``IndexChange``).
     func collMod(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try command.namespace()
         try namespace.checkWritable()
@@ -13,7 +13,7 @@ extension Definitions {
         }
         let reply =
             if current.isView { try await changeView(namespace, command) } else { try await modify(namespace, command) }
-        try await publish(modified: current, by: command)
+        if command.body.flag("dryRun") != true { try await publish(modified: current, by: command) }
         return reply
     }
 
@@ -55,7 +55,7 @@ extension Definitions {
                 throw QueryError(.invalidOptions, "option only supported on a view: \(name)")
             } else if name == "index" {
                 indexChange = try IndexChange(IndexChange.fields.read(element.value, as: "collMod.index"))
-            } else if name == "dryRun", !element.value.isTruthy {
+            } else if name == "dryRun" {
                 continue
             } else if !Definitions.ignoredOptions.contains(name), name != "collMod", name != "comment" {
                 throw QueryError(
@@ -67,8 +67,19 @@ extension Definitions {
                 _ = try Filter(parsing: validator, context: .outsideCommand(nil))
             }
         }
+        let checked = try await indexChange?.prepare(in: namespace, by: copier, command.context)
+        if command.body.flag("dryRun") == true {
+            guard indexChange?.makesUnique == true else {
+                throw QueryError(.invalidOptions, "dry run mode requires an index modification with unique: true.")
+            }
+            return Reply.done
+        }
         var reply = Document()
         _ = try await catalog.changeCollection(namespace, for: command.context) { (current) throws(QueryError) in
+            if let checked, (checked.id, checked.epoch) != (current.id, current.epoch) {
+                throw QueryError(
+                    .conflictingOperationInProgress, "\(namespace) was changed while its index was checked")
+            }
             var new = current
             for (name, value) in changes { new.options.set(name, value) }
             if changes.contains(where: { $0.0 == "validator" }) {
@@ -127,90 +138,5 @@ private struct CappedChange {
         case .some(nil): descriptor.options = descriptor.options.removing("max")
         case nil: break
         }
-    }
-}
-
-/// What `collMod` is to change of one index.
-struct IndexChange {
-    static let fields = [
-        DeclaredField("name", .string), DeclaredField("keyPattern", .object), DeclaredField("hidden", .flag),
-        DeclaredField("expireAfterSeconds", .number), DeclaredField("unique", .flag),
-        DeclaredField("prepareUnique", .flag),
-    ]
-
-    private let name: String?
-    private let keyPattern: Document?
-    private var isHidden: Bool?
-    private var expireAfterSeconds: Int64?
-
-    init(_ document: Document) throws(QueryError) {
-        name = try document.string("name")
-        keyPattern = try document.nested("keyPattern")
-        guard name == nil || keyPattern == nil else {
-            throw QueryError(.invalidOptions, "Cannot specify both key pattern and name.")
-        }
-        guard name != nil || keyPattern != nil else {
-            throw QueryError(.invalidOptions, "Must specify either index name or key pattern.")
-        }
-        guard !document.contains("unique"), !document.contains("prepareUnique") else {
-            throw QueryError(
-                .commandNotSupported,
-                "collMod cannot make an index unique in this version of Cairn: create a unique index instead")
-        }
-        isHidden = document["hidden"]?.isTruthy
-        expireAfterSeconds = try document["expireAfterSeconds"].map { (value) throws(QueryError) in
-            try IndexSpecification.seconds(value, ifWrong: .invalidOptions)
-        }
-        guard isHidden != nil || expireAfterSeconds != nil else {
-            throw QueryError(.invalidOptions, "no expireAfterSeconds, hidden, unique, or prepareUnique field")
-        }
-    }
-
-    /// Changes the index in a collection's descriptor.
-    ///
-    /// - Returns: the fields of the reply that tell what was and what is.
-    func apply(to descriptor: inout CollectionDescriptor) throws(QueryError) -> Document {
-        if name == descriptor.idIndexName || keyPattern.map({ Value.document($0) == ["_id": 1] }) == true {
-            if isHidden != nil { throw QueryError(.badValue, "can't hide _id index") }
-            throw QueryError(.invalidOptions, "the _id field does not support TTL indexes")
-        }
-        let found = descriptor.indexes.indices.filter { position in
-            let index = descriptor.indexes[position]
-            if index.isInternal { return false }
-            if let name { return index.name == name }
-            return keyPattern.map { Value.document($0) == .document(index.key) } ?? false
-        }
-        guard let position = found.first else {
-            throw QueryError(
-                .indexNotFound,
-                "cannot find index \(name ?? "\(brief: keyPattern ?? Document())") for ns \(descriptor.namespace)")
-        }
-        guard found.count == 1 else {
-            throw QueryError(
-                .ambiguousIndexKeyPattern,
-                "index keyPattern \(brief: keyPattern ?? Document()) matches \(found.count) indexes, must use index "
-                    + "name"
-            )
-        }
-        var reply = Document()
-        let index = descriptor.indexes[position]
-        if let expireAfterSeconds {
-            try IndexSpecification.checkExpiring(index.key, ifWrong: .invalidOptions)
-            if index.expireAfterSeconds != expireAfterSeconds {
-                if let former = index.expireAfterSeconds { reply.set("expireAfterSeconds_old", .int64(former)) }
-                reply.set("expireAfterSeconds_new", .int64(expireAfterSeconds))
-                descriptor.indexes[position].options.set("expireAfterSeconds", .int64(expireAfterSeconds))
-            }
-        }
-        if let isHidden, index.isHidden != isHidden {
-            reply.set("hidden_old", .bool(index.isHidden))
-            reply.set("hidden_new", .bool(isHidden))
-            if isHidden {
-                descriptor.indexes[position].options.set("hidden", true)
-            } else {
-                descriptor.indexes[position].options = descriptor.indexes[position].options.removing("hidden")
-            }
-        }
-        return reply
     }
 }

@@ -87,6 +87,12 @@ extension RoutedCommand {
         ) { (router, command) throws(QueryError) in try await router.copier.convertToCapped(command) },
         RoutedCommand(
             CommandSpecification(
+                [DeclaredField("cairnConvert", .collection), DeclaredField("order", .word(["insertion", "_id"]))],
+                help: "gives a collection the order of insertion, or that of _id", effect: .administers,
+                access: .collection([.collMod]))
+        ) { (router, command) throws(QueryError) in try await router.copier.convert(command) },
+        RoutedCommand(
+            CommandSpecification(
                 [
                     DeclaredField("cloneCollectionAsCapped", .collection), DeclaredField("toCollection", .string),
                     DeclaredField("size", CollectionOptions.cappedBytes, isRequired: true),

@@ -77,7 +77,7 @@ struct CollectionOptions {
         }
     }
 
-    /// Every collection lies in the order of its `_id`; what `clusteredIndex` adds is the index's name.
+    /// It gives the collection its records by `_id` (``RecordLayout/byID``).
     private static func clusteredIndex(_ value: Value) throws(QueryError) -> Document {
         guard case .document(let given) = value else { throw .wrongType("create.clusteredIndex", value, "object") }
         for field in given where !["v", "key", "name", "unique"].contains(field.name.string) {

@@ -7,6 +7,7 @@ import CairnQuery
 struct Definitions: CatalogClient {
     let catalog: Catalog
     let reports: Reports
+    let copier: Copier
 
     /// Options that change nothing in Cairn, or whose absence a client cannot tell from their presence.
     static let ignoredOptions: Set<String> = [

@@ -68,6 +68,7 @@ struct IndexSpecification {
                         .typeMismatch, "The field 'hidden' must be a bool, not \(element.value.type.alias)")
                 }
                 if element.value.isTruthy { others.append("hidden", true) }
+            case "prepareUnique": if try Self.flag(element) { others.append("prepareUnique", true) }
             case "wildcardProjection":
                 guard case .document = element.value else {
                     throw QueryError(.typeMismatch, "The field 'wildcardProjection' must be a non-empty object")
@@ -149,7 +150,10 @@ struct IndexSpecification {
     }
 
     /// Whether the parts of an index go together.
-    private static func check(_ descriptor: IndexDescriptor) throws(QueryError) {
+    static func check(_ descriptor: IndexDescriptor) throws(QueryError) {
+        if descriptor.isUnique, descriptor.preparesUnique {
+            throw QueryError(.cannotCreateIndex, "cannot mix 'unique' and 'prepareUnique' options")
+        }
         var context = QueryContext()
         context.collation = try Collation.parse(given: descriptor.collation)
         let filter = try descriptor.partialFilter.map { (filter) throws(QueryError) in
@@ -162,12 +166,13 @@ struct IndexSpecification {
         if descriptor.isSparse, filter != nil {
             throw QueryError(.cannotCreateIndex, "cannot mix 'partialFilterExpression' and 'sparse' options")
         }
-        if extractor.hashedField != nil, descriptor.isUnique {
+        if extractor.hashedField != nil, descriptor.refusesDuplicates {
             throw QueryError(
                 ErrorCode(16764), "Currently hashed indexes cannot guarantee uniqueness. Use a regular index.")
         }
         if extractor.wildcard != nil {
-            for (isGiven, option) in [(descriptor.isUnique, "unique"), (descriptor.isSparse, "sparse")] where isGiven {
+            for (isGiven, option) in [(descriptor.refusesDuplicates, "unique"), (descriptor.isSparse, "sparse")]
+            where isGiven {
                 throw QueryError(.cannotCreateIndex, "Index type 'wildcard' does not support the \(option) option")
             }
         }
@@ -239,7 +244,8 @@ struct IndexSpecification {
                         + "are auto generated and can cause conflicts. Please refer to our documentation. Requested "
                         + "index: \(brief: wanted.document), existing index: \(brief: index.document)")
             }
-            guard index.expireAfterSeconds == wanted.expireAfterSeconds else {
+            guard index.expireAfterSeconds == wanted.expireAfterSeconds, index.preparesUnique == wanted.preparesUnique
+            else {
                 throw QueryError(
                     .indexOptionsConflict,
                     "An equivalent index already exists with the same name but different options. Requested index: "

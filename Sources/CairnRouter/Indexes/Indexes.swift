@@ -37,6 +37,9 @@ package struct Indexes: CatalogClient {
                 throw QueryError(.badValue, "The _id index must have the same collation as the collection.")
             }
         }
+        if wanted.contains(where: \.needsSafeguards) {
+            try await caller.require(.safeguards, for: "compound wildcard indexes and prepareUnique")
+        }
         let rules = try await store.sharedRules(context)
         let needsOneGroup = wanted.contains(where: \.needsOneGroup)
 

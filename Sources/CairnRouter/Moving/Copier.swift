@@ -11,6 +11,10 @@ struct CopyShape {
     var keepsOrder = false
     /// Whether the copy is over all groups, and not in one.
     var isSharded = false
+    /// Whether a copy in one group may outgrow it.
+    var mayBeSharded = false
+    /// Nil keeps the original's order.
+    var layout: RecordLayout?
     /// Whether the copy is made without a client's asking, and must not be in any one's way: changes of the collection
     /// in the catalog go first, as do updates of many documents, and the copy is given up when it does not keep up with
     /// what is written.
@@ -26,7 +30,7 @@ struct CopyShape {
 /// end of this router leaves it in force.
 ///
 /// Cursors that are open on the original end with error 175 (QueryPlanKilled), as when a collection is dropped. Except
-/// where the copy is sharded: then the original stays until no cursor can be left.
+/// where the copy is sharded or converted: then the original stays until no cursor can be left.
 package struct Copier: CatalogClient {
     let catalog: Catalog
     let reader: GroupReader
@@ -117,8 +121,9 @@ private final class CollectionCopying: CatalogClient {
             guard
                 let copy = try await catalog.createCollection(
                     temporary, options: shape.options, indexes: shape.indexes,
-                    placement: shape.isSharded ? .spread : .single,
+                    placement: shape.isSharded || shape.mayBeSharded ? .spread : .single,
                     chunks: shape.isSharded ? layout.shardedChunks : nil,
+                    layout: shape.layout ?? (shape.keepsIdentity && source.layout == .byID ? .byID : nil),
                     state: .filling, isCopy: shape.keepsIdentity, context)
             else { throw QueryError(.namespaceExists, "Collection \(temporary) already exists.") }
             lease.hold(CatalogEntry(copy, state: .filling, since: now))
@@ -162,7 +167,8 @@ private final class CollectionCopying: CatalogClient {
         renamed.retriesUntil = now + FormerHomes.retriesMilliseconds
         if shape.keepsIdentity { renamed.uuid = source.uuid }
         let outcome = try await catalog.exchange(
-            original, for: renamed, from: temporary, keepingOld: shape.isSharded ? Self.cursorsMilliseconds : 0,
+            original, for: renamed, from: temporary,
+            keepingOld: shape.isSharded || shape.layout != nil ? Self.cursorsMilliseconds : 0,
             context)
         switch outcome {
         case .done: return

@@ -166,7 +166,7 @@ final class CopyTransfer: RouterPart {
 
     private func carry(_ kind: CopyShare, to version: Version?) async throws(QueryError) -> Int {
         var unread: [(chunk: ChunkReference, resume: Binary?)] = owners.map { ($0, nil) }
-        var pages: [[Document]] = []
+        var pages: [GroupReply] = []
         var carried = 0
         while !unread.isEmpty || !pages.isEmpty {
             try context.checkInterruption()
@@ -188,7 +188,7 @@ final class CopyTransfer: RouterPart {
                     for build in builds { progress.note(step, of: chunk.group, build) }
                 }
                 carried += page.documents.count
-                if !page.documents.isEmpty { pages.append(page.documents) }
+                if !page.documents.isEmpty { pages.append(page) }
                 if !step.isDone { next.append((chunk, step.resume)) }
             }
             unread = next
@@ -206,21 +206,32 @@ final class CopyTransfer: RouterPart {
     }
 
     /// What the copy's groups are sent of a page.
-    private func writes(of page: [Document], _ kind: CopyShare, _ stamp: SessionStamp) -> [GroupCall] {
-        func toOwners(_ operation: GroupOperation, _ body: Document, by owner: (Document) -> ChunkReference)
+    private func writes(of reply: GroupReply, _ kind: CopyShare, _ stamp: SessionStamp) -> [GroupCall] {
+        let page = reply.documents
+        func toOwners(_ operation: GroupOperation, by owner: (Document) -> ChunkReference, body: ([Int]) -> Document)
             -> [GroupCall]
         {
-            Dictionary(grouping: page, by: owner).sorted { $0.key < $1.key }.map { chunk, documents in
-                GroupCall(operation, to: chunk, of: copy, body: body, documents: documents).numbered(stamp)
+            Dictionary(grouping: page.indices) { owner(page[$0]) }.sorted { $0.key < $1.key }.map { chunk, places in
+                GroupCall(operation, to: chunk, of: copy, body: body(places), documents: places.map { page[$0] })
+                    .numbered(stamp)
             }
         }
         switch kind {
         case .documents:
-            let body = WriteBody(bypassesValidation: true, makesWay: makesWay).document
-            return toOwners(.insert, body) { ShardKey.owner(of: $0["_id"] ?? .null, in: copy) }
+            let known = StepReply(reply.body).births(count: page.count)
+            return toOwners(.insert) {
+                ShardKey.owner(of: $0["_id"] ?? .null, in: copy)
+            } body: { places in
+                let births = copy.layout == .byBirth ? BirthList(places.lazy.map { known?[$0] ?? .unknown }) : nil
+                return WriteBody(bypassesValidation: true, makesWay: makesWay, births: births).document
+            }
         case .keys:
             let body = CopyBody(adopting: kind, makesWay: makesWay).document
-            return toOwners(.adopt, body) { copy.owner(ofSlot: CopyShare.slot(ofKey: $0)) }
+            return toOwners(.adopt) {
+                copy.owner(ofSlot: CopyShare.slot(ofKey: $0))
+            } body: { _ in
+                body
+            }
         case .sessions:
             // Any group may be asked for what a session did.
             let body = CopyBody(adopting: kind, makesWay: makesWay).document

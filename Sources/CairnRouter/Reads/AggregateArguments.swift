@@ -20,14 +20,16 @@ struct AggregateArguments {
     var byteCount: Int { stages.byteCount + (variables?.byteCount ?? 0) }
 
     /// The body of the request to one group.
-    func groupBody(_ stages: [Document], isWhole: Bool, joining joined: [CollectionDescriptor]) -> Document {
+    func groupBody(_ stages: [Document], isWhole: Bool, isRanked: Bool = false, joining joined: [CollectionDescriptor])
+        -> Document
+    {
         // Documents on their way into a merge are not what the client counts.
         let size = isWhole ? batchSize ?? 101 : 1000
         var body = ReadBody(
             AggregateBody(
                 stages: stages, batchSize: Int64(min(size, 10_000)), hint: hint, variables: variables,
                 collation: collation,
-                allowsDiskUse: allowsDiskUse, isAnswer: isWhole && isAnswer
+                allowsDiskUse: allowsDiskUse, isAnswer: isWhole && isAnswer, isRanked: isRanked
             ).document)
         body.join(joined)
         return body.document

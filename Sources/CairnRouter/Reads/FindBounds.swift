@@ -54,6 +54,7 @@ struct FindShape {
     var projection: Projection?
     /// Says which element a positional `$` of the projection stands for.
     private var filter: Filter?
+    private let sort: SortSpecification?
     var returnsKey = false
     var showsRecordID = false
 
@@ -63,6 +64,7 @@ struct FindShape {
 
     init(_ query: FindBody, in environment: QueryContext) throws(QueryError) {
         projection = try query.parsedProjection(in: environment)
+        sort = try query.sortSpecification(environment.collation)
         if let projection, projection.positionalPath != nil {
             let filter = try Filter(parsing: query.filter, context: environment)
             self.filter = filter
@@ -78,6 +80,8 @@ struct FindShape {
         } else if let projection {
             let index = try filter?.matchedArrayIndex(in: document, arrayPath: projection.positionalPath)
             shaped = try projection.apply(document.removing(Self.recordIDField), matchedIndex: index)
+            shaped = try projection.addingMetadata(
+                to: shaped, of: document, sort: sort, recordID: document[Self.recordIDField] ?? .null)
         } else {
             return document
         }

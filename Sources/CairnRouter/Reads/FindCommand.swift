@@ -128,9 +128,9 @@ extension FindBody {
         return context
     }
 
-    func parsedProjection(in environment: QueryContext) throws(QueryError) -> Projection? {
+    func parsedProjection(in environment: QueryContext, allowsMetadata: Bool = true) throws(QueryError) -> Projection? {
         guard let projection else { return nil }
-        return try Projection(parsing: projection, context: environment)
+        return try Projection(parsing: projection, context: environment, allowsMetadata: allowsMetadata)
     }
 
     /// The body of the request to one group.
@@ -195,7 +195,7 @@ extension FindBody {
         }
         found.removeFirst(min(found.count, skip))
         if limit > 0 { found = Array(found.prefix(limit)) }
-        if let projection = try parsedProjection(in: environment) {
+        if let projection = try parsedProjection(in: environment, allowsMetadata: false) {
             for index in found.indices { found[index] = try projection.apply(found[index]) }
         }
         return found

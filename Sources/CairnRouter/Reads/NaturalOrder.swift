@@ -2,12 +2,21 @@ import CairnBSON
 import CairnProtocol
 import CairnQuery
 
-// The order of documents of which nobody asked an order.
+// The order of documents of which nobody asked an order, and of those that are equal to the order asked.
 //
-// Programs lean on getting them as they were inserted, which MongoDB does while a collection is on one machine. Each
-// group gives its own in the order of `_id`, which rises with time where drivers make it. So the router merges by `_id`
-// what comes of several groups. Where a group goes by an index its documents come in another order; then what is merged
-// is in none, but the same every time.
+// Programs lean on getting them as they were inserted. Where records are by birth, each group sends its results with
+// their ranks (`RankedDocument`), and the router merges them into the order that one group would give.
+//
+// Where records are by `_id`, groups may be of a level that knows no ranks, so the router merges by `_id`. If a group
+// goes by an index then, what is merged is in no order, but the same every time.
+extension CollectionDescriptor {
+    /// What the results of several groups are merged by.
+    func mergeOrder(sortedBy sort: SortSpecification?) throws(QueryError) -> SortSpecification {
+        let hasBirths = layout == .byBirth
+        let order = if let sort { sort } else { try SortSpecification(parsing: hasBirths ? [:] : ["_id": 1]) }
+        return order.breakingTies(as: indexes.map(\.key), byRank: hasBirths)
+    }
+}
 
 extension FindBody {
     /// How what comes of several groups is merged when the query has no order, and what each group is then asked for
@@ -17,7 +26,8 @@ extension FindBody {
     func inNaturalOrder(
         of descriptor: CollectionDescriptor
     ) throws(QueryError) -> (query: FindBody, order: SortSpecification, shape: FindShape?)? {
-        guard descriptor.isClustered, !returnsKey, !showsRecordID else { return nil }
+        if descriptor.layout == .byBirth { return (self, try descriptor.mergeOrder(sortedBy: nil), nil) }
+        guard descriptor.layout == .byID, !returnsKey, !showsRecordID else { return nil }
         guard let pattern = naturalPattern(of: descriptor) else { return nil }
         let order = try SortSpecification(parsing: pattern, collation: nil)
         guard let projection, let shown = projection["_id"], !shown.isTruthy else { return (self, order, nil) }
@@ -56,9 +66,12 @@ extension FindBody {
 extension Pipeline {
     /// The pipeline as two, for a collection whose groups each do the first part.
     func split(over descriptor: CollectionDescriptor) throws(QueryError) -> Split {
+        guard descriptor.layout == .byID else {
+            return split(keepsOrder: descriptor.layout == .byBirth && descriptor.soleOwner == nil)
+        }
         // As in a query, an index may have all that is wanted.
         let mayBeCovered = descriptor.indexes.isEmpty ? false : try !leading().filter.source.isEmpty
-        return split(keepsID: descriptor.isClustered && !mayBeCovered)
+        return split(keepsID: !mayBeCovered)
     }
 }
 
@@ -71,9 +84,9 @@ extension Pipeline.Split {
 
     /// What the documents of several groups are merged by.
     func order(in descriptor: CollectionDescriptor) throws(QueryError) -> SortSpecification? {
-        if let sorted { return sorted.by.breakingTies(as: descriptor.indexes.map(\.key)) }
-        guard descriptor.isClustered else { return nil }
-        if let next = merge.first?.first, !Self.streaming.contains(next.name.string) { return nil }
-        return try .byID
+        if let sorted { return try descriptor.mergeOrder(sortedBy: sorted.by) }
+        let isStreaming = merge.first?.first.map { Self.streaming.contains($0.name.string) } ?? true
+        let isMerged = descriptor.layout == .byBirth ? keepsDocuments : descriptor.layout == .byID && isStreaming
+        return isMerged ? try descriptor.mergeOrder(sortedBy: nil) : nil
     }
 }

@@ -26,10 +26,14 @@ final class Pipelines: CatalogClient {
     /// Parses what a client sent, which may be long.
     ///
     /// - Parameter merge: the router's part of the pipeline, to parse in the place of the whole.
+    /// - Parameter hasBirths: see ``QueryContext/hasBirths``.
     func parse(
-        _ arguments: AggregateArguments, merge: [Document]? = nil, _ collation: Collation?, _ context: CommandContext
+        _ arguments: AggregateArguments, merge: [Document]? = nil, hasBirths: Bool = false, _ collation: Collation?,
+        _ context: CommandContext
     ) async throws(QueryError) -> Pipeline {
-        let (stages, environment) = (merge ?? arguments.stages, queryContext(arguments, collation))
+        let (stages, environment) = (
+            merge ?? arguments.stages, queryContext(arguments, collation, hasBirths: hasBirths)
+        )
         return try await work.offloadIfLong(reading: stages.byteCount, context) { () throws(QueryError) in
             let pipeline = try Pipeline(parsing: stages, context: environment, allowsInternal: merge != nil)
             for name in pipeline.foreignCollections { try Namespace.checkLength(name.utf8.count) }
@@ -37,13 +41,14 @@ final class Pipelines: CatalogClient {
         }
     }
 
-    private func queryContext(_ arguments: AggregateArguments, _ collation: Collation?) -> QueryContext {
+    private func queryContext(_ arguments: AggregateArguments, _ collation: Collation?, hasBirths: Bool) -> QueryContext
+    {
         var context = QueryContext(nowMilliseconds: clock.wallMilliseconds, randomSeed: caller.random())
         context.sortBytesMax = options.stageMemory.sortBytesMax
         context.groupBytesMax = options.stageMemory.groupBytesMax
         context.memoryBytesMax = options.mergeBytesMax
         context.memory = MemoryAccount(bytesMax: options.queryBytesMax, parent: options.queryMemory)
-        context.collation = collation
+        (context.collation, context.hasBirths) = (collation, hasBirths)
         if arguments.allowsDiskUse { context.spill = cursors.spill }
         for variable in arguments.variables ?? Document() {
             context.variables.append((variable.name.string, variable.value))
@@ -82,7 +87,7 @@ final class Pipelines: CatalogClient {
                 }
                 let cursor = RouterCursor(
                     cursors, namespace: name.description, streams: streams,
-                    order: streams.count > 1 ? try plan.split.order(in: descriptor) : plan.split.sorted?.by,
+                    order: plan.order,
                     merging: plan.merging.map { ($0, JoinSource(pipelines: self, database: name.database)) })
                 cursor.snapshot = snapshot
                 return cursor
@@ -121,7 +126,7 @@ final class Pipelines: CatalogClient {
     private func plan(
         _ parsed: Pipeline?, _ arguments: AggregateArguments, _ descriptor: CollectionDescriptor,
         _ collation: Collation?, isRepeated: Bool, _ context: CommandContext
-    ) async throws(QueryError) -> (read: GroupRead, split: Pipeline.Split, merging: Pipeline?, isWhole: Bool) {
+    ) async throws(QueryError) -> (read: GroupRead, order: SortSpecification?, merging: Pipeline?, isWhole: Bool) {
         let pipeline = if let parsed { parsed } else { try await parse(arguments, collation, context) }
         let (filter, split) = try await work.offloadIfLong(reading: arguments.stages.byteCount, context) {
             () throws(QueryError) in
@@ -136,8 +141,11 @@ final class Pipelines: CatalogClient {
             isRepeated || context.transaction != nil
             ? nil : joinedCollections(of: pipeline, in: groups, descriptor.database)
         let isWhole = groups.count == 1 && (!pipeline.needsForeignDocuments || joined != nil)
+        let order = targets.chunks.count > 1 ? try split.order(in: descriptor) : nil
+        let isRanked = order?.ranksTies == true
         var read = GroupRead(operation: .aggregate, targets: targets, descriptor: descriptor) {
-            arguments.groupBody(isWhole ? arguments.stages : split.shard, isWhole: isWhole, joining: joined ?? [])
+            arguments.groupBody(
+                isWhole ? arguments.stages : split.shard, isWhole: isWhole, isRanked: isRanked, joining: joined ?? [])
         }
         read.byteCount = arguments.byteCount
         read.isJoinedByRouter = !isWhole && pipeline.needsForeignDocuments
@@ -146,8 +154,11 @@ final class Pipelines: CatalogClient {
         }
         // Before cursors are open at the groups, which a failure would leave behind.
         let rest = isWhole ? [] : split.sorted?.merge ?? split.merge
-        let merging = rest.isEmpty ? nil : try await parse(arguments, merge: rest, collation, context)
-        return (read, split, merging, isWhole)
+        let merging =
+            rest.isEmpty
+            ? nil
+            : try await parse(arguments, merge: rest, hasBirths: descriptor.layout == .byBirth, collation, context)
+        return (read, order, merging, isWhole)
     }
 
     /// What a node with replicas of all groups is asked to run the whole pipeline; nil when it cannot.

@@ -6,8 +6,8 @@ import CairnQuery
 ///
 /// With one group to ask for a `find`, the group does everything and the router passes its batches on. With several,
 /// each sorts its documents and gives at most skip + limit; the router merges, skips, limits and, when the order needs
-/// fields that the projection leaves out, projects. Without an order it merges them by `_id`. All groups read at one
-/// version.
+/// fields that the projection leaves out, projects. `NaturalOrder.swift` says what it merges by without an
+/// order. All groups read at one version.
 struct Reads: CatalogClient {
     let catalog: Catalog
     let cursors: Cursors
@@ -124,16 +124,18 @@ struct Reads: CatalogClient {
         var shape: FindShape?
         var isSorted = false
         if isMerged, let sort = try query.sortSpecification(collation) {
-            order = sort.breakingTies(as: descriptor.indexes.map(\.key))
+            order = try descriptor.mergeOrder(sortedBy: sort)
             let environment = given.environment(collation, nowMilliseconds: clock.wallMilliseconds)
             let byteCount = given.projection.map { $0.byteCount + given.filter.byteCount } ?? 0
             shape = try await work.offloadIfLong(reading: byteCount, context) { () throws(QueryError) in
                 try FindShape(given, in: environment)
             }
             isSorted = true
+            if shape?.projection?.hasMetadata == true { query.showsRecordID = !query.returnsKey }
         } else if isMerged, let natural = try query.inNaturalOrder(of: descriptor) {
             (query, order, shape) = natural
         }
+        query.isRanked = order?.ranksTies == true
         // No copy of a long list is sent along with its parts.
         if targets.haveOwnFilters { query.filter = Document() }
         var read = GroupRead(operation: .find, targets: targets, descriptor: descriptor) { [query, isSorted] in

@@ -24,6 +24,8 @@ struct CollectionStatistics {
     var groups: [(group: GroupID, count: Int64, size: Int64)] = []
     /// The limits of a capped collection; nil for any other.
     var capped: CappedLimits?
+    /// See ``CollectionDescriptor/order``.
+    var order = "insertion"
 
     /// The fields of `collStats`.
     func append(to builder: inout DocumentBuilder, scale: Int64) {
@@ -32,6 +34,7 @@ struct CollectionStatistics {
         builder.append("count", Reply.number(count))
         if count > 0 { builder.append("avgObjSize", Reply.number(size / count)) }
         builder.append("storageSize", Reply.number(storageSize / scale))
+        builder.append("order", order)
         builder.append("capped", .bool(capped != nil))
         if let capped {
             builder.append("maxSize", Reply.number(capped.bytes / scale))
@@ -73,7 +76,7 @@ extension Reports {
 
     private static func sum(of parts: [Part], _ descriptor: CollectionDescriptor) -> CollectionStatistics {
         var statistics = CollectionStatistics(indexSizes: [(descriptor.idIndexName, 0)])
-        statistics.capped = descriptor.cappedLimits
+        (statistics.capped, statistics.order) = (descriptor.cappedLimits, descriptor.order)
         for (group, reply) in parts {
             let part = SizesReply(reply.body)
             statistics.count += part.count

@@ -95,7 +95,7 @@ private final class BulkWriter: CatalogClient {
             operations.map(\.statement), statementIDs: operations.map { request.statementIDs[$0.index] },
             of: context.session, request.write)
         if request.isOrdered { batch.part = request.part(of: operations[0]) }
-        let writer = InsertWriter(batch, request.write, tries, context)
+        let writer = try InsertWriter(batch, request.write, tries, context)
         try await writer.run()
         counts.inserted += Int64(writer.stored)
         settle(operations, writer.errors.map { (operations[$0.index].index, $0.error) }) { _ in ["n": 1] }

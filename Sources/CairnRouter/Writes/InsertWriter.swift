@@ -59,11 +59,14 @@ final class InsertWriter: CatalogClient {
     private let write: WriteCommand
     private let tries: WriteTries
     private var descriptor: CollectionDescriptor!
+    private var births: Births
 
     private(set) var stored = 0
     private(set) var errors: [(index: Int, error: Document)] = []
 
-    init(_ batch: InsertBatch, _ write: WriteCommand, _ tries: WriteTries, _ context: CommandContext) {
+    init(_ batch: InsertBatch, _ write: WriteCommand, _ tries: WriteTries, _ context: CommandContext) throws(QueryError)
+    {
+        births = try Births(of: write, count: batch.documents.count)
         (catalog, self.batch, self.write, self.tries, self.context) = (tries.catalog, batch, write, tries, context)
     }
 
@@ -279,7 +282,8 @@ final class InsertWriter: CatalogClient {
     private func call(_ chunk: ChunkReference, _ indexes: ArraySlice<Int>, ordered: Bool) -> GroupCall {
         let part = batch.part(of: indexes[indexes.startIndex])
         return GroupCall(
-            .insert, to: chunk, of: descriptor, body: write.body(isOrdered: ordered, part: part),
+            .insert, to: chunk, of: descriptor,
+            body: write.body(isOrdered: ordered, part: part, births: births.of(indexes, in: descriptor, by: caller)),
             documents: indexes.map { batch.documents[$0] }
         ).numbered(tries.stamp, indexes.map { batch.statementIDs[$0] })
     }

@@ -98,19 +98,18 @@ struct DocumentSearch: CatalogClient {
         _ = try await carryOut(.upsert(filter: change.filter.and(id: id)), chunk, claim?.attempt)
     }
 
-    /// The first document that matches: in the order of the sort, else in that of `_id`, as far as each chunk goes by
-    /// it.
+    /// The first document that matches: in the order of the sort, else in that in which each chunk finds them.
     private func firstMatch(
         _ change: SingleChange, _ collation: Collation?, in descriptor: CollectionDescriptor,
         confirming confirmations: [GroupCall], _ context: CommandContext
     ) async throws(QueryError) -> (chunk: ChunkReference, id: Value)? {
         let targets = try await work.targets(for: change.filter, in: descriptor, collation, context)
-        let order: SortSpecification =
-            if let sort = change.sort, !sort.isEmpty { try .init(parsing: sort, collation: collation) } else {
-                try .byID
-            }
+        let sort = try change.sort?.unlessEmpty.map { (sort) throws(QueryError) in
+            try SortSpecification(parsing: sort, collation: collation)
+        }
+        let order = try descriptor.mergeOrder(sortedBy: sort)
         var body = FindBody(filter: change.filter, projection: change.sort == nil ? ["_id": 1] : nil, first: 1)
-        (body.sort, body.hint) = (change.sort, change.hint)
+        (body.sort, body.hint, body.isRanked) = (change.sort, change.hint, order.ranksTies)
         (body.collation, body.variables) = (change.collation, change.variables)
         let calls = await work.calls(.find, body, to: targets, of: descriptor)
         let replies = try await caller.ask(calls + confirmations, context).replies()
@@ -118,17 +117,9 @@ struct DocumentSearch: CatalogClient {
             reply.documents.first.map { (chunk: chunk, document: $0) }
         }
         let best = try await work.offloadIfLong(context) { () throws(QueryError) in
-            var best = firsts.first
-            for next in firsts.dropFirst() where try order.compare(next.document, best!.document) < 0 { best = next }
-            return best
+            let keys = try firsts.map { (first) throws(QueryError) in try order.totalKey(of: first.document) }
+            return keys.indices.min { keys[$0].lexicographicallyPrecedes(keys[$1]) }.map { firsts[$0] }
         }
         return best.flatMap { best in best.document["_id"].map { (best.chunk, $0) } }
-    }
-}
-
-extension SortSpecification {
-    /// The order of documents of which nobody asked an order.
-    static var byID: SortSpecification {
-        get throws(QueryError) { try SortSpecification(parsing: ["_id": 1], collation: nil) }
     }
 }

@@ -18,6 +18,8 @@ final class StatementWriter: CatalogClient {
     private let tries: WriteTries
     private var statements: [WriteStatement] = []
     private var descriptor: CollectionDescriptor?
+    /// Nil where no statement can insert.
+    private var births: Births?
     private var sliceBegan: UInt64 = 0
 
     private(set) var outcome = WriteOutcome()
@@ -41,6 +43,9 @@ final class StatementWriter: CatalogClient {
             context = context.withoutDefaultDeadline
         }
         self.statements = statements
+        if let last = statements.last, statements.contains(where: \.isUpsert) {
+            births = try Births(of: write, count: last.index + 1)
+        }
         sliceBegan = clock.nanoseconds
         try namespace.checkWritable()
         descriptor = try await catalog.collection(namespace, context)
@@ -238,7 +243,9 @@ final class StatementWriter: CatalogClient {
         _ chunk: ChunkReference, of descriptor: CollectionDescriptor, _ documents: [Document],
         for statements: ArraySlice<WriteStatement>, attempt: UInt64? = nil, ordered: Bool = true
     ) -> GroupCall {
-        let body = write.body(isOrdered: ordered, part: statements.first?.part ?? 0, variables: variables)
+        let births = births?.of(statements.lazy.map(\.index), in: descriptor, by: caller)
+        let body = write.body(
+            isOrdered: ordered, part: statements.first?.part ?? 0, variables: variables, births: births)
         return GroupCall(operation, to: chunk, of: descriptor, body: body, documents: documents)
             .numbered(stamp, statements.map(\.id), attempt: attempt)
     }

@@ -13,6 +13,8 @@ struct WriteCommand {
     private(set) var bypassesValidation = false
     /// `Timestamp(0, 0)` is stored as it is.
     private(set) var keepsEmptyTimestamps = false
+    /// See ``BirthList/commandField``.
+    private(set) var births: Value?
     /// Whether the groups are to say what came of each statement, not only of all together.
     var wantsEach = false
     /// The statement, if the command has only one and only the fields that the fast path obeys.
@@ -35,6 +37,7 @@ struct WriteCommand {
         if !isPlain {
             bypassesValidation = command.body.flag("bypassDocumentValidation") ?? false
             keepsEmptyTimestamps = command.body.flag("bypassEmptyTsReplacement") ?? false
+            births = command.body[BirthList.commandField]
         } else if let statements {
             if command.sequences.isEmpty, let array = statements.asArray, array.count == 1 {
                 onlyStatement = array[0]?.asDocument
@@ -47,10 +50,10 @@ struct WriteCommand {
     }
 
     /// The body of a request to a group.
-    func body(isOrdered: Bool, part: Int32, variables: Document? = nil) -> Document {
+    func body(isOrdered: Bool, part: Int32, variables: Document? = nil, births: BirthList?) -> Document {
         WriteBody(
             isOrdered: isOrdered, part: part, variables: variables, bypassesValidation: bypassesValidation,
-            keepsEmptyTimestamps: keepsEmptyTimestamps, wantsEach: wantsEach
+            keepsEmptyTimestamps: keepsEmptyTimestamps, wantsEach: wantsEach, births: births
         ).document
     }
 }

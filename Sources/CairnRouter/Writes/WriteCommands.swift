@@ -1,5 +1,6 @@
-import CairnQuery
 import CairnBSON
+import CairnProtocol
+import CairnQuery
 import CairnSecurity
 
 extension RoutedCommand {
@@ -9,7 +10,7 @@ extension RoutedCommand {
             CommandSpecification(
                 [
                     DeclaredField("insert", .collection), DeclaredField("documents", .array),
-                    DeclaredField("ordered", .bool),
+                    DeclaredField("ordered", .bool), DeclaredField(BirthList.commandField),
                 ] + DeclaredField.ofWrites,
                 help: "inserts documents", effect: .writes, access: .inserting,
                 traits: [.stable, .transactional], statementsField: "documents", kind: .insert, tally: .inserted),
@@ -29,6 +30,7 @@ extension RoutedCommand {
                                 DeclaredField("collation", .object),
                                 DeclaredField("sort", .order),
                             ]))), DeclaredField("ordered", .bool), DeclaredField("let", .object),
+                    DeclaredField(BirthList.commandField),
                 ] + DeclaredField.ofWrites,
                 help: "updates documents", effect: .writes, access: .updating,
                 traits: [.stable, .transactional, .planned], statementsField: "updates", kind: .update, tally: .modified

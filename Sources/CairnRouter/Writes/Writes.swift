@@ -50,6 +50,9 @@ struct Writes: CatalogClient {
             deadline: command.deadline ?? caller.ownStep.deadline + UInt64(statement.byteCount)
                 * options.byteNanoseconds)
         var call = GroupCall(operation, to: owner, of: descriptor, documents: [statement])
+        if operation == .insert, descriptor.needsRoutersBirths {
+            call.request.body = WriteBody(births: BirthList([caller.reserveBirths(1)])).document
+        }
         call.request.session = stamp
         call.request.statementIDs = [0]
         caller.start(call, context, in: command.context.transaction) { [call] result in
@@ -104,7 +107,7 @@ struct Writes: CatalogClient {
         batch.refusals.merge(command.unreadable) { $1 }
         let tries = WriteTries(catalog, namespace, session: command.session, routersStamp: command.routersStamp)
         defer { tries.end() }
-        let writer = InsertWriter(
+        let writer = try InsertWriter(
             batch, write, tries, isLarge && !isSingle ? command.context.withoutDefaultDeadline : command.context)
         try await writer.run()
         return try await reply(to: WriteOutcome(matched: Int64(writer.stored), errors: writer.errors), isUpdate: false)

@@ -158,8 +158,13 @@ package final class Migration {
                 break
             }
             (last, isAtEnd) = (page.last?["_id"], page.isEmpty)
-            if !isAtEnd { _ = take(try await inserts.add { (page, try await target.insert(page)) }) }
-        } while !isAtEnd && .now < end
+            guard !isAtEnd else { break }
+            _ = take(
+                try await inserts.add {
+                    let (documents, births) = MongoSource.separatingBirths(page)
+                    return (documents, try await target.insert(documents, births: births))
+                })
+        } while .now < end
         while take(try await inserts.next()) {}
         if let failure { throw failure }
         copy.isCopied = isAtEnd
@@ -223,7 +228,8 @@ package final class Migration {
             let some = Array(ids[start..<min(start + countMax, ids.count)])
             var held: [Document] = []
             func write() async throws {
-                refused += try await target.upsert(exchange(&held, with: [])).compactMap { $0["_id"]?.compacted() }
+                let (documents, births) = MongoSource.separatingBirths(exchange(&held, with: []))
+                refused += try await target.upsert(documents, births: births).compactMap { $0["_id"]?.compacted() }
             }
             try await source.fetch(some, of: copy.definition, after: time) { documents in
                 gone.subtract(documents.compactMap { $0["_id"] })

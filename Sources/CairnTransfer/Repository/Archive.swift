@@ -74,8 +74,8 @@ extension ArchiveSpan {
 /// One change in the archive: `{at: version, …}` with the fields of its kind, and `of:` a `SessionMark`.
 struct ArchiveEvent: Sendable {
     enum Change: Sendable {
-        /// `in: UUID, insert: DOCUMENT`
-        case insert(Document, in: Binary)
+        /// `in: UUID, insert: DOCUMENT, birth?: INT64`
+        case insert(Document, Birth, in: Binary)
         /// `in: UUID, replace: DOCUMENT`
         case replace(Document, in: Binary)
         /// `in: UUID, update: ID, by: updateDescription`
@@ -103,7 +103,9 @@ struct ArchiveEvent: Sendable {
         self.version = Version(bits: version)
         session = document["of"]?.asDocument.map(SessionMark.init)
         switch (field.name.string, field.value, document["in"]?.asBinary) {
-        case ("insert", .document(let new), let uuid?): change = .insert(new, in: uuid)
+        case ("insert", .document(let new), let uuid?):
+            change = .insert(
+                new, document["birth"]?.int64Exactly.map { Birth(UInt64(clamping: $0)) } ?? .unknown, in: uuid)
         case ("replace", .document(let new), let uuid?): change = .replace(new, in: uuid)
         case ("update", let id, let uuid?):
             guard let description = document["by"]?.asDocument else { return nil }
@@ -134,6 +136,7 @@ struct ArchiveEvent: Sendable {
             } else {
                 event.append("delete", record.id)
             }
+            if let birth = record.birth { event.append("birth", Int64(birth.rawValue)) }
             if let mark = record.sessionMark { event.append("of", mark.document) }
         case .collection(let definition, let isWhole):
             event.append("collection", definition)

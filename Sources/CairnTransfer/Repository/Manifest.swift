@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnBase
+import CairnProtocol
 
 /// A range of a collection's documents, in their natural order: one page of the backup that has read it last.
 struct Segment: Codable, Sendable {
@@ -17,9 +18,11 @@ struct Segment: Codable, Sendable {
     var layers: [StoredObject] = []
 
     /// Reads the layers, and resolves the references.
-    func documents(in repository: Repository) async throws -> [Document] {
-        guard let newest = layers.last else { return [] }
+    func documents(in repository: Repository) async throws -> (documents: [Document], births: [Birth]) {
+        guard let newest = layers.last else { return ([], []) }
         var documents = try await repository.require(newest.name, checksum: newest.checksum)
+        let births = documents.count == count + 1 ? BirthList(documents[count]["births"], count: count) : nil
+        if births != nil { documents.removeLast() }
         // By the bytes of their `_id`s, which no update changes.
         var wanted: [ArraySlice<UInt8>: Int] = [:]
         for (place, entry) in documents.enumerated() {
@@ -27,7 +30,7 @@ struct Segment: Codable, Sendable {
         }
         for layer in layers.dropLast().reversed() where !wanted.isEmpty {
             for entry in try await repository.require(layer.name, checksum: layer.checksum) {
-                guard let field = entry.first, !field.name.isEmpty,
+                guard let field = entry.first, field.isNamed("_id"),
                     let place = wanted.removeValue(forKey: Self.identity(field))
                 else { continue }
                 documents[place] = entry
@@ -37,7 +40,7 @@ struct Segment: Codable, Sendable {
             throw DamagedObject(
                 path: "\(repository)/\(newest.name)", problem: "has other documents than its backup says")
         }
-        return documents
+        return (documents, births.map(Array.init) ?? Array(repeating: .unknown, count: count))
     }
 
     private static func identity(_ id: Document.Element) -> ArraySlice<UInt8> { [id.type.rawValue] + id.valueBytes }

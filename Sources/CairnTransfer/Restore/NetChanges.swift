@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnProtocol
 import CairnQuery
 
 /// What a run of archived changes does to the documents of one collection, with one entry for each document.
@@ -16,16 +17,16 @@ struct NetChanges: Sendable {
     /// By `_id`.
     private var fates: [Value: Fate] = [:]
     /// When each insertion came, since a document may come again.
-    private var arrivals: [Value: Int] = [:]
+    private var arrivals: [Value: (place: Int, birth: Birth)] = [:]
     private var count = 0
 
     mutating func add(_ change: ArchiveEvent.Change) {
         count += 1
         switch change {
-        case .insert(let document, _):
+        case .insert(let document, let birth, _):
             let id = document["_id"] ?? .null
             fates[id] = .inserted(document, replacesOther: fates[id] != nil)
-            arrivals[id] = count
+            arrivals[id] = (count, birth)
         case .replace(let document, _): set(document, as: document["_id"] ?? .null)
         case .delete(let id, _): fates[id] = .deleted
         case .update(let id, let description, _):
@@ -55,13 +56,13 @@ struct NetChanges: Sendable {
     /// Insertions come last: in a capped collection they would otherwise push out what deletions make room for.
     func write(to target: TargetCollection) async throws {
         var (deleted, updated): ([Value], [Value]) = ([], [])
-        var (inserted, replaced): ([(arrival: Int, document: Document)], [Document]) = ([], [])
+        var (inserted, replaced): ([(arrival: (place: Int, birth: Birth), document: Document)], [Document]) = ([], [])
         for (id, fate) in fates {
             switch fate {
             case .deleted: deleted.append(id)
             case .inserted(let document, let replacesOther):
                 if replacesOther { deleted.append(id) }
-                inserted.append((arrivals[id] ?? 0, document))
+                inserted.append((arrivals[id] ?? (0, .unknown), document))
             case .replaced(let document): replaced.append(document)
             case .updated: updated.append(id)
             }
@@ -78,7 +79,9 @@ struct NetChanges: Sendable {
             try await target.upsert(changed)
             patched.formUnion(changed.compactMap { $0["_id"]?.compacted() })
         }
+        inserted.sort { $0.arrival.place < $1.arrival.place }
         // An interrupted run may have inserted some, as they were at another version.
-        try await target.upsert(try await target.insert(inserted.sorted { $0.arrival < $1.arrival }.map(\.document)))
+        try await target.upsert(
+            try await target.insert(inserted.map(\.document), births: inserted.map(\.arrival.birth)))
     }
 }

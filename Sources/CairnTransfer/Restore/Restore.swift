@@ -233,8 +233,9 @@ package final class Restore {
             if item.definition.isCapped { while try take(await loads.next()) {} }
             _ = try take(
                 await loads.add { [repository = point.repository] in
+                    let (documents, births) = try await segment.documents(in: repository)
                     // A duplicate has come with an interrupted run.
-                    try await item.staging.insert(try await segment.documents(in: repository))
+                    try await item.staging.insert(documents, births: births)
                     return (segment.bytes, item.name)
                 })
         }
@@ -307,8 +308,11 @@ package final class Restore {
 
     /// Whether an index cannot hold the documents: a duplicate, parallel or hashed arrays, or an ambiguous path.
     private static func isOfDocuments(_ error: QueryError) -> Bool {
-        [.duplicateKey, .cannotIndexParallelArrays, .cannotBuildIndexKeys, ErrorCode(16746), ErrorCode(16766)]
-            .contains(error.code)
+        [
+            .duplicateKey, .cannotIndexParallelArrays, .cannotBuildIndexKeys, ErrorCode(16746), ErrorCode(16766),
+            ErrorCode(7_246_301),
+        ]
+        .contains(error.code)
     }
 
     /// - Returns: how many documents the collection has.
@@ -332,7 +336,7 @@ extension ArchiveEvent.Change {
     /// The UUID of the collection whose document has changed.
     fileprivate var collection: Binary? {
         switch self {
-        case .insert(_, let uuid), .replace(_, let uuid), .update(_, _, let uuid), .delete(_, let uuid): uuid
+        case .insert(_, _, let uuid), .replace(_, let uuid), .update(_, _, let uuid), .delete(_, let uuid): uuid
         case .collection, .dropped, .users, .clock: nil
         }
     }

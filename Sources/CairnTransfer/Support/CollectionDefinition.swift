@@ -28,7 +28,7 @@ package struct CollectionDefinition: Codable, Equatable, Sendable {
         indexes.contains { index in
             IndexDescriptor(
                 id: .records, name: "", key: index["key"]?.asDocument ?? Document(),
-                isUnique: index["unique"]?.isTruthy == true, options: index.keeping(["collation"])
+                isUnique: index["unique"]?.isTruthy == true, options: index.keeping(["collation", "prepareUnique"])
             ).needsOneGroup
         }
     }

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnProtocol
 import CairnRouter
 
 /// A collection of the cluster that a restore or a migration fills. All that it does may be done twice.
@@ -66,17 +67,18 @@ struct TargetCollection: Sendable {
 
     // MARK: - Documents
 
+    /// - Parameter births: one for each document; nil puts them behind all others.
     /// - Returns: those whose `_id` or unique value is taken.
     @discardableResult
-    func insert(_ documents: [Document]) async throws -> [Document] {
-        try await write("insert", "documents", documents, about: documents).map { documents[$0] }
+    func insert(_ documents: [Document], births: [Birth]? = nil) async throws -> [Document] {
+        try await write("insert", "documents", documents, about: documents, births: births).map { documents[$0] }
     }
 
     /// Replaces or inserts documents by their `_id`s.
     ///
     /// - Returns: those of which a unique value is taken.
     @discardableResult
-    func upsert(_ documents: [Document]) async throws -> [Document] {
+    func upsert(_ documents: [Document], births: [Birth]? = nil) async throws -> [Document] {
         let statements = documents.map { document -> Document in
             // A replacement cannot have a field whose name is like an operator's.
             let isPlain = !document.contains { $0.name.hasPrefix("$") }
@@ -85,7 +87,7 @@ struct TargetCollection: Sendable {
                 "q": ["_id": ["$eq": document["_id"] ?? .null]], "u": change, "upsert": true, "collation": Self.exactly,
             ]
         }
-        return try await write("update", "updates", statements, about: documents).map { documents[$0] }
+        return try await write("update", "updates", statements, about: documents, births: births).map { documents[$0] }
     }
 
     func delete(_ ids: [Value]) async throws {
@@ -117,7 +119,9 @@ struct TargetCollection: Sendable {
     }
 
     /// - Returns: the places of the statements that have met a duplicate key.
-    private func write(_ verb: String, _ field: String, _ statements: [Document], about documents: [Document])
+    private func write(
+        _ verb: String, _ field: String, _ statements: [Document], about documents: [Document], births: [Birth]? = nil
+    )
         async throws -> [Int]
     {
         var options: Document = ["ordered": false]
@@ -126,6 +130,7 @@ struct TargetCollection: Sendable {
         }
         var duplicates: [Int] = []
         for batch in Self.batches(of: statements, countMax: Self.statementsMax, bytesMax: Self.bytesMax) {
+            if let births { options.set(BirthList.commandField, .binary(BirthList(births[batch]).binary)) }
             let reply = try await cluster.run(
                 command(verb, options), sequences: [(field, Array(statements[batch]))], in: name.database)
             for (index, error) in reply.writeErrors {

@@ -11,8 +11,9 @@ struct BatchInserter: Sendable {
         .duplicateKey, .documentValidationFailure, .badValue, .typeMismatch, .overflow, .invalidIdField,
         .dollarPrefixedFieldName, .bsonObjectTooLarge, .docTooLargeForCapped, .cannotIndexParallelArrays,
         .cannotBuildIndexKeys,
-        // An index's key is ambiguous, is an array under a hash, or is too long.
-        ErrorCode(rawValue: 16746), ErrorCode(rawValue: 16766), ErrorCode(rawValue: 17280),
+        // An index's key is ambiguous, is an array under a hash or beside a wildcard, or is too long.
+        ErrorCode(rawValue: 16746), ErrorCode(rawValue: 16766), ErrorCode(rawValue: 7_246_301),
+        ErrorCode(rawValue: 17280),
     ]
 
     let collection: Collection<Document>

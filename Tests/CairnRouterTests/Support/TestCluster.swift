@@ -64,6 +64,7 @@ final class TestCluster: GroupGateway {
     func addRouter(_ options: RouterOptions) -> Int {
         var random = random.split()
         routers.append(Router(layout: layout, gateway: self, clock: clock, options: options, random: { random.next() }))
+        routers[routers.count - 1].level = .safeguards
         return routers.count - 1
     }
 
@@ -201,6 +202,7 @@ final class TestCluster: GroupGateway {
             idle = moved ? 0 : idle + 1
             if idle > 20 {
                 idle = 0
+                if groups.keys.sorted().contains(where: { groups[$0]!.relievePressure() }) { continue }
                 if clock.advanceToNextTimer() { continue }
                 // A task may be on its way through a thread that has no processor just now.
                 naps += 1

@@ -85,6 +85,15 @@ final class TestGroup: GroupConsensus {
         try replica.database.replaceEngine(try openEngine(engine.directory))
     }
 
+    /// Does the flushes that a large write waits for.
+    ///
+    /// - Returns: whether there were any.
+    func relievePressure() -> Bool {
+        guard replica.database.engine.writePressure >= 0.5 else { return false }
+        background.runAll()
+        return replica.database.engine.writePressure < 0.5
+    }
+
     /// What is under way is lost, as when another leader's log wins.
     func loseOffice(losingEntries: Bool) throws {
         if losingEntries {

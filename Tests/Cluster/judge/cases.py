@@ -353,6 +353,15 @@ class Cases(random.Random):
             options = {"projection": self.projection(), "skip": 1, "limit": 3}
             return {"find": "c", "filter": self.filter(), "sort": self.order(), **self.sometimes(options)}
 
+        def in_natural_order():
+            """Without an index, whose choice is not defined."""
+            scan = {"hint": {"$natural": self.choice([1, 1, -1])}}
+            stages = [{"$match": self.filter()}, {"$group": {"_id": None, "z": self.accumulator()}}]
+            return self.one(
+                lambda: {"find": "c", "filter": self.filter(), **self.sometimes({"skip": 1, "limit": 3}), **scan},
+                lambda: {"aggregate": "c", "pipeline": stages, "cursor": {}, **scan},
+            )
+
         def compute():
             stages = [{"$match": {"_id": {"$in": self.sample(range(8), 2)}}}, {"$sort": {"_id": 1}}]
             return {"aggregate": "c", "pipeline": [*stages, {"$project": {"z": self.expression()}}], "cursor": {}}
@@ -363,6 +372,7 @@ class Cases(random.Random):
             *[lambda: {**compute(), **collation}] * 3,
             *[lambda: {"aggregate": "c", "pipeline": self.pipeline(), "cursor": {}, **collation}] * 2,
             *[lambda: {"update": "c", "updates": [{**self.write(), **collation}]}] * 2,
+            in_natural_order,
             lambda: {"count": "c", "query": self.filter(), **collation},
             lambda: {"distinct": "c", "key": self.choice(PATHS), "query": self.filter()},
         )

@@ -192,7 +192,7 @@ def smaller(value):
         for place, item in enumerate(value):
             yield from ([*value[:place], each, *value[place + 1 :]] for each in smaller(item))
     elif isinstance(value, dict):
-        names = [name for name in value if name not in ("_id", "sort", "sortBy", "$sort", "$sortArray")]
+        names = [name for name in value if name not in ("_id", "hint", "sort", "sortBy", "$sort", "$sortArray")]
         yield from ({other: item for other, item in value.items() if other != name} for name in names)
         for name in [*names, *value.keys() & {"$sortArray"}]:
             operands = value[name] if isinstance(value[name], list) else []

@@ -125,9 +125,9 @@ struct CappedChange {
             }
             changes = changes.inBulk
             changes.presort(options)
-            return EvictedEntries(documents: evicted.map(\.document), count: count, changes: changes)
+            return EvictedEntries(evicted: evicted.map { ($0.record, $0.document) }, count: count, changes: changes)
         } holds: {
-            $0.documents.elementsEqual(evicted) { isSame($0, $1.document) }
+            $0.evicted.elementsEqual(evicted) { $0.record == $1.record && isSame($0.document, $1.document) }
         }
         return step.need(orUse: { known in
             for bulk in known.changes.bulks { write.term.largeTables.keep(bulk.table) }
@@ -188,7 +188,7 @@ struct CappedChange {
 
 /// The index entries that leave a capped collection with the first `count` of some documents.
 struct EvictedEntries: Sendable {
-    let documents: [Document?]
+    let evicted: [(record: [UInt8], document: Document?)]
     let count: Int
     let changes: IndexChanges
 }

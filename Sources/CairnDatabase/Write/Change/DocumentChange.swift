@@ -25,7 +25,7 @@ struct DocumentChange {
     func execute(by update: Update? = nil, _ write: inout WriteOperation, image: Image = { _ in .ready(nil) }) throws
         -> WriteNeed?
     {
-        if let need = try write.term.lock(key, in: collection.id, for: write.transaction) { return need }
+        if let need = try write.term.lock(document: key, in: collection.id, for: write.transaction) { return need }
         let capped = try CappedChange(existing: key, in: collection, write)
         return try validate(by: update, capped: capped, &write, image: image).need(orUse: { try $0.apply(&write) })
     }
@@ -68,11 +68,12 @@ struct DocumentChange {
     func event(by update: Update?, _ write: inout WriteOperation) throws -> WriteStep<Document> {
         let (old, new, collection) = (old, new, collection)
         let (stamp, isTransaction) = (write.transaction?.id ?? write.session, write.transaction != nil)
+        let birth = KeySpace.birth(ofRecord: key[...])
         @Sendable func make() -> Document {
             let description = if let old, let new { update?.description(from: old, to: new) } else { Document?.none }
             return ChangeRecord(
                 from: old, to: new, description: description, in: collection.descriptor, by: stamp,
-                isTransaction: isTransaction
+                isTransaction: isTransaction, birth: birth
             ).document
         }
         // The record of a deletion has the document only as an image.
@@ -154,6 +155,12 @@ struct ValidatedChange {
     private func put(_ write: inout WriteOperation) throws {
         if let entries { try write.put(entries, in: change.collection) }
         if let new = change.new { write.put(change.key, new.bytes) } else { write.delete(change.key) }
+        if change.collection.hasBirths, change.old == nil || change.new == nil {
+            let (entry, birth) = (
+                KeySpace.idKey(of: change.key), change.key[KeySpace.prefixBytes...].prefix(Birth.byteCount)
+            )
+            if change.new == nil { write.delete(entry) } else { write.put(entry, birth) }
+        }
         if let event { write.record(event) }
         if let shipped { try write.term.leaveGaps(for: shipped) }
     }

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnProtocol
 
 /// What was found out about a write where nobody waits for it, and what it has come to, for its next evaluation to go
 /// by.
@@ -10,6 +11,8 @@ public struct PreparedWrite: Sendable {
     /// Statements with long filters, parsed, by their place in the request.
     var updates: [Int: UpdateStatement] = [:]
     var deletions: [Int: DeleteStatement] = [:]
+    /// See ``WriteOperation/birth(of:)``.
+    var firstBirth: Birth?
     /// What is wrong with statements.
     var errors: [Int: QueryError] = [:]
     /// The documents that one of them is about.

@@ -42,7 +42,10 @@ struct WriteOperation {
     private let mode: ReadMode
     private let slice: WriteSlice?
     private let bypassesValidation: Bool
-    private let isOneOfMany: Bool
+    private let statementCount: Int
+    private let givenBirths: BirthList?
+    /// That of the first statement, once one of them has needed a birth from the group.
+    private var firstBirth: Birth?
     /// Forbids the disk for as long as the current statement can still be offloaded.
     private let limit: ReadLimit
     private let meter: WorkMeter
@@ -75,7 +78,9 @@ struct WriteOperation {
         canOffload = !isIndivisible && (mode == .cacheOnly || prepared?.hasReaders == true)
         takesReservation = request.operation.isStatement || request.operation == .installDescriptor
         bypassesValidation = WriteBody(request.body).bypassesValidation
-        isOneOfMany = request.documents.count > 8
+        statementCount = request.documents.count
+        givenBirths = WriteBody(request.body).births(count: statementCount)
+        firstBirth = self.prepared?.firstBirth
         meter = WorkMeter(steps: term.options.stepsAtOnce)
         batchBegan = (term.openPosition, term.proposals.batch.addedCount)
         transactionBegan = transaction?.position ?? 0
@@ -153,7 +158,7 @@ struct WriteOperation {
     /// What its next evaluation goes by, once it has met `need`.
     func progress(needing need: WriteNeed) -> PreparedWrite {
         var progress = prepared ?? PreparedWrite()
-        progress.holdsReservation = false
+        (progress.holdsReservation, progress.firstBirth) = (false, firstBirth)
         switch need {
         case .work(let work):
             progress.keep(carried, of: work.statement)
@@ -207,6 +212,18 @@ struct WriteOperation {
         return made
     }
 
+    /// The birth of the document that a statement inserts. It is the same in each evaluation, so that what workers have
+    /// computed from the record's key holds.
+    mutating func birth(of statement: Int) -> Birth {
+        if let given = givenBirths?[statement] {
+            term.clock.observe(given, nowMilliseconds: context.nowMilliseconds)
+            return given
+        }
+        let first = firstBirth ?? term.clock.reserveBirths(statementCount, nowMilliseconds: context.nowMilliseconds)
+        firstBirth = first
+        return first.advanced(by: statement)
+    }
+
     var hasWritten: Bool { hasLogged || transaction.map { $0.position != transactionBegan } ?? false }
 
     /// True if it has added to the proposals.
@@ -232,7 +249,7 @@ struct WriteOperation {
         if mode == .any || prepared?.found[index] != nil || prepared?.done[index] != nil { return liftBudget() }
         limit.setMayUseDisk(false)
         // One of many that needs long is better looked for together with those behind it.
-        meter.extend(to: isOneOfMany ? term.options.stepsAtOnce / 10 : term.options.stepsAtOnce)
+        meter.extend(to: statementCount > 8 ? term.options.stepsAtOnce / 10 : term.options.stepsAtOnce)
     }
 
     /// Lets the current statement read the disk, and take as many steps as a write may at all.

@@ -16,7 +16,7 @@ extension WritePreparation {
                 ReadView(engine: engine, version: nil), bytesMax: options.proposalBytesMax)
         case (.adopt, let collection?):
             for key in request.documents[(known.run?.next ?? 0)...].compactMap({ $0["k"]?.asBinary }) {
-                _ = try? engine.get(collection.recordKey(ofCopied: key.data))
+                _ = try? ReadView(engine: engine, version: nil).record(under: collection.idKey(ofCopied: key.data))
             }
         case (.installDescriptor, let collection?):
             _ = try? ReadView(engine: engine, version: nil).isPlainlyEmpty(collection.id)

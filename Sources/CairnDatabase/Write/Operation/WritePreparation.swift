@@ -183,11 +183,12 @@ struct WritePreparation: Sendable {
         var tried: Set<[UInt8]> = []
         var bytesKept = 0
         for (index, statement) in statements.sorted(by: { $0.key < $1.key }) where bytesKept < Self.keptBytesMax {
+            let view = view(ReadLimit(mayUseDisk: true))
             guard
-                let record = prepared.found[index]?.records.first
-                    ?? statement.find.record.map(collection.recordKey(id:)),
+                let record = try prepared.found[index]?.records.first
+                    ?? statement.find.record.flatMap({ try view.recordKey(under: collection.idKey($0)) }),
                 // The second statement about a document does not meet it as it is now.
-                tried.insert(record).inserted, let bytes = try view(ReadLimit(mayUseDisk: true)).get(record[...])
+                tried.insert(record).inserted, let bytes = try view.get(record[...])
             else { continue }
             let old = Document(trusted: bytes)
             let work = DocumentWork(\.change, of: index, on: old) {
@@ -209,7 +210,7 @@ struct WritePreparation: Sendable {
     ) throws -> UpdateStatement? {
         if let change = try updateStatement(statement, in: collection) {
             if let record = change.find.record {
-                _ = try engine.get(collection.recordKey(id: record))
+                _ = try ReadView(engine: engine, version: nil).record(under: collection.idKey(record))
             } else {
                 try search.add(
                     index, change.filter, sort: change.sort, hint: change.find.hint, collation: change.collation)
@@ -218,7 +219,7 @@ struct WritePreparation: Sendable {
         }
         let arguments = try FindArguments(statement.removing("limit"))
         if let record = arguments.record {
-            _ = try engine.get(collection.recordKey(id: record))
+            _ = try ReadView(engine: engine, version: nil).record(under: collection.idKey(record))
             return nil
         }
         var context = context
@@ -261,10 +262,12 @@ struct WritePreparation: Sendable {
 
     private func readForInsertion(of document: Document, into collection: CollectionState) throws {
         guard let first = document.first, first.isNamed("_id"), Insertion.canBeID(first.value) else { return }
-        let record = collection.recordKey(id: first.value)
-        _ = try engine.get(record)
+        let key = collection.idKey(first.value)
+        _ = try engine.get(key)
+        // The values that have to be unique do not depend on the birth.
+        let record = collection.hasBirths ? KeySpace.recordKey(ofIDEntry: key[...], birth: .unknown) : key
         let view = ReadView(engine: engine, version: nil)
-        for index in collection.indexes where index.descriptor.isUnique && !hasManyEntries(document, in: index) {
+        for index in collection.indexes where index.refusesDuplicates && !hasManyEntries(document, in: index) {
             let bytesMax = options.indexEntryBytesMax
             for entry in try index.entries(of: document, record: record, bytesMax: bytesMax).entries {
                 _ = try view.isEmpty(prefix: Array(index.uniquePart(of: entry.key, record: record)))

@@ -22,8 +22,8 @@ struct DocumentSearch {
         var key: [UInt8] = []
         for statement in statements.prefix(count) {
             guard let id = statement["q"]?.asDocument?["_id"], KeySpace.isPlainID(id) else { continue }
-            collection.makeRecordKey(id: id, in: &key)
-            _ = try view.get(key[...])
+            collection.makeIDKey(id, in: &key)
+            _ = try view.record(under: key)
         }
     }
 
@@ -49,13 +49,12 @@ struct DocumentSearch {
             id.asString == nil || collation == nil
         {
             try view.limit?.count()
-            let key = collection.recordKey(id: id)
-            guard collection.owns(key[...]), let found = try view.get(key[...]) else { return .ready(nil) }
-            return .ready((key, Document(trusted: found)))
+            let key = collection.idKey(id)
+            return .ready(collection.owns(key[...]) ? try view.record(under: key) : nil)
         }
         let plan: Plan
         if let record {
-            plan = Plan(access: .records([collection.recordKey(id: record)]), providesSort: true)
+            plan = Plan(access: .records([collection.idKey(record)]), providesSort: true)
         } else {
             if write.prepared?.isWhole == true, isBehindPreparation { return .needs(.trial) }
             plan = try Planner(collection: collection, view: view, collation: collation)

@@ -34,11 +34,11 @@ enum Insertion {
                         of: keys[place...].prefix(next.count).map { $0?[...] ?? [] }, at: write.transaction?.snapshot)
                 }
                 let known = place < keys.count ? keys[place] : nil
-                let key = try known.map(WriteStep.ready) ?? recordKey(of: document, at: index, in: collection, &write)
+                let key = try known.map(WriteStep.ready) ?? idKey(of: document, at: index, in: collection, &write)
                 let need = try key.need(orThen: { key in
                     try write.reserve(for: document)
                         ?? insert(
-                            document, at: index, record: key, into: collection,
+                            document, at: index, idKey: key, into: collection,
                             validation: write.validation(of: collection),
                             isAbsent: place < isAbsent.count && isAbsent[place], &write)
                 })
@@ -66,23 +66,23 @@ enum Insertion {
             if document.byteCount >= Self.countedDocumentBytes { bytes += document.first?.bytes.count ?? 0 }
             return bytes <= Self.idBytesAtOnce
         }
-        return try first.map(collection.recordKeyForInsertion)
+        return try first.map(collection.idKeyForInsertion)
     }
 
-    private static func recordKey(
+    private static func idKey(
         of document: Document, at index: Int, in collection: CollectionState, _ write: inout WriteOperation
     ) throws -> WriteStep<[UInt8]> {
         guard document.byteCount > idBytesAtOnce, document.first?.bytes.count ?? 0 > idBytesAtOnce else {
-            return .ready(try recordKey(of: document, in: collection))
+            return .ready(try idKey(of: document, in: collection))
         }
         return try write.prepare(\.key, from: document, of: index, isLong: true) {
-            try recordKey(of: document, in: collection)
+            try idKey(of: document, in: collection)
         }
     }
 
     /// - Throws: ``QueryError`` when its `_id` cannot be one.
-    static func recordKey(of document: Document, in collection: CollectionState) throws -> [UInt8] {
-        guard let key = try collection.recordKeyForInsertion(of: document) else { throw badID(document) }
+    static func idKey(of document: Document, in collection: CollectionState) throws -> [UInt8] {
+        guard let key = try collection.idKeyForInsertion(of: document) else { throw badID(document) }
         return key
     }
 
@@ -103,12 +103,17 @@ enum Insertion {
     ///
     /// - Parameter isAbsent: whether the engine is known not to have the key, so that only the tip can.
     static func insert(
-        _ document: Document, at index: Int, record key: [UInt8], into collection: CollectionState,
+        _ document: Document, at index: Int, idKey: [UInt8], into collection: CollectionState,
         validation: DocumentValidation?, isAbsent: Bool = false, _ write: inout WriteOperation
     ) throws -> WriteNeed? {
         guard document.byteCount <= write.term.options.documentBytesMax else { throw tooLarge(document) }
-        if let need = try write.term.lock(key, in: collection.id, for: write.transaction) { return need }
-        let existing = isAbsent ? write.view.layers?.lookup(key[...]) ?? nil : try write.view.get(key[...])
+        let found = isAbsent ? write.view.layers?.lookup(idKey[...]) ?? nil : try write.view.get(idKey[...])
+        let existing = found.map {
+            collection.hasBirths ? KeySpace.recordKey(ofIDEntry: idKey[...], birth: Birth(stored: $0)) : idKey
+        }
+        if let need = try write.term.lock(document: existing ?? idKey, in: collection.id, for: write.transaction) {
+            return need
+        }
         if existing != nil {
             let id = document["_id"] ?? .null
             throw QueryError.duplicateKey(
@@ -120,6 +125,8 @@ enum Insertion {
             }
             if case .needs(let need) = step { return need }
         }
+        let key =
+            collection.hasBirths ? KeySpace.recordKey(ofIDEntry: idKey[...], birth: write.birth(of: index)) : idKey
         let change = DocumentChange(collection: collection, key: key, old: nil, new: document, statement: index)
         return try CappedChange.inserting(document, into: collection, of: index, &write)
             .then { try change.validate(capped: $0, &write) }
@@ -163,16 +170,16 @@ enum Insertion {
 }
 
 extension CollectionState {
-    /// The key of a new document's record; nil when its `_id` cannot be one, which is the statement's affair.
+    /// The id key of a new document; nil when its `_id` cannot be one, which is the statement's affair.
     ///
     /// - Throws: ``GroupFailure/staleEpoch(current:)`` when its slot is another group's.
-    func recordKeyForInsertion(of document: Document) throws -> [UInt8]? {
+    func idKeyForInsertion(of document: Document) throws -> [UInt8]? {
         guard let first = document.first, first.isNamed("_id") else { return nil }
         let id = first.value
         guard Insertion.canBeID(id) else { return nil }
         var key: [UInt8] = []
         key.reserveCapacity(40)
-        let slot = makeRecordKey(id: id, in: &key)
+        let slot = makeIDKey(id, in: &key)
         guard owned.contains(slot) else { throw GroupFailure.staleEpoch(current: epoch) }
         return key
     }

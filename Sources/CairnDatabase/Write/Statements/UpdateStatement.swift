@@ -205,12 +205,12 @@ extension UpdateStatement {
             let document = try (supplied ?? update).upsertDocument(
                 filter: supplied == nil ? filter : .all, newID: .objectID(id))
             try validation?.check(document, replacing: nil)
-            return (document: document, key: try Insertion.recordKey(of: document, in: collection))
+            return (document: document, key: try Insertion.idKey(of: document, in: collection))
         }
         return try step.need(orThen: { new in
             let need = try image(new.document, &write).need(orThen: { _ in
                 try Insertion.insert(
-                    new.document, at: index, record: new.key, into: collection, validation: nil, &write)
+                    new.document, at: index, idKey: new.key, into: collection, validation: nil, &write)
             })
             if need == nil {
                 result = StatementResult(n: 1, nModified: 0, upserted: new.document["_id"])

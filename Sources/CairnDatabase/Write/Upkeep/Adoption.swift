@@ -23,10 +23,9 @@ enum Adoption {
             switch share {
             case .documents: throw QueryError(.badValue, "documents are inserted into a copy")
             case .keys:
-                let record = collection.recordKey(ofCopied: key.data)
-                guard let bytes = try write.view.get(record[...]) else { continue }
+                guard let match = try write.view.record(under: collection.idKey(ofCopied: key.data)) else { continue }
                 let change = DocumentChange(
-                    deleting: (record, Document(trusted: bytes)), from: collection, statement: index)
+                    deleting: match, from: collection, statement: index)
                 guard let need = try change.execute(&write) else { break }
                 guard need.isOffloaded, index > run.next else { return .needs(need) }
                 // The next slice begins with this document.

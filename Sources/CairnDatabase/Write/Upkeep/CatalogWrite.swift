@@ -23,6 +23,9 @@ enum CatalogWrite {
         if let old, old.epoch > new.epoch { return .ready(InstallBody.reply(newer: old.descriptor)) }
         if let old, old.epoch == new.epoch { return .ready(InstallBody.reply(epoch: old.epoch)) }
 
+        guard old?.descriptor.layout ?? new.layout == new.layout else {
+            throw QueryError(.badValue, "the records of \(new.namespace) cannot get another layout in place")
+        }
         // What cannot be parsed must not get into the log: every replica would stumble over it.
         let state = try CollectionState(
             new, group: term.catalog.group, flags: [:], previous: old, at: Version(rawValue: 0))

@@ -164,7 +164,7 @@ struct IndexBuildStep {
         _ change: DocumentChange, _ unique: [IndexEntry], in index: IndexState, _ write: WriteOperation
     ) throws -> WriteNeed? {
         guard write.term.hasTransactions || !write.term.journals.isEmpty else { return nil }
-        if let need = try write.term.lock(change.key, in: change.collection.id, for: nil) { return need }
+        if let need = try write.term.lock(document: change.key, in: change.collection.id, for: nil) { return need }
         for entry in unique {
             let value = index.uniquePart(of: entry.key, record: change.key)
             if let need = try UniqueValues(of: change).claim(value, write) { return need }
