@@ -29,6 +29,7 @@ def window(function):
 
 EXPRESSIONS = [
     ({"$round": [1.5e25, 2]}, 1.5e25),
+    ({"$add": [-(2**31), -1, 2]}, -(2**31) + 1),
     ({"$round": [D("7.5"), 2]}, D("7.50")),
     ({"$ln": D("10")}, D("2.302585092994045684017991454684364")),
     ({"$log": [D("1000"), 10]}, D("3")),
@@ -301,3 +302,9 @@ def test_find_shows_record_ids_and_sort_keys(collection, count):
     assert [d["r"] for d in found] == sorted({d["$recordId"] for d in collection.find(show_record_id=True)})
     refused = [code(lambda kind=kind: collection.find_one({}, {"m": {"$meta": kind}})) for kind in ("sortKey", "x", 1)]
     assert refused == [2, 17308, 17307]
+
+
+def test_powers_of_two_that_bound_buckets_are_integers_where_they_are_whole(collection):
+    collection.insert_many(numbered([{"v": 1}, {"v": 3.5}, {"v": 2**31 - 1}]))
+    found = collection.aggregate([{"$bucketAuto": {"groupBy": "$v", "buckets": 3, "granularity": "POWERSOF2"}}])
+    assert same([bound for bucket in found for bound in bucket["_id"].values()], [0.5, 2, 2, 4, 4, Int64(2**31)], False)

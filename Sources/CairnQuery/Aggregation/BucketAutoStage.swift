@@ -118,7 +118,10 @@ final class BucketAutoRunner: BlockingRunner {
     private func rounded(_ value: Value, _ round: (Double) -> Double) -> Value {
         let number = round(value.numericDouble ?? 0)
         if case .decimal128 = value { return .decimal128(Decimal128(rounding: "\(number)") ?? Decimal128(number)) }
-        return .double(number)
+        guard case .powersOfTwo? = specification.granularity, let whole = Int64(exactly: number) else {
+            return .double(number)
+        }
+        return Int32(exactly: whole).map(Value.int32) ?? .int64(whole)
     }
 
     private func bucket(_ range: Range<Int>, _ lower: Value, _ upper: Value) throws(QueryError) -> Document {

@@ -111,8 +111,12 @@ extension ExpressionOperators {
                     .typeMismatch, "$add only supports numeric or date types, not \(value.type.alias)")
             }
         }
-        guard let date else { return sum }
-        return .date(milliseconds: date)
+        if let date { return .date(milliseconds: date) }
+        // A sum of 32-bit integers may have passed their range on its way.
+        guard case .int64(let whole) = sum, let narrow = Int32(exactly: whole),
+            values.allSatisfy({ $0?.type == .int32 })
+        else { return sum }
+        return .int32(narrow)
     }
 
     /// The distance is rounded first: half of a double away from 0, and of a decimal to the even number.

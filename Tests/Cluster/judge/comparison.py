@@ -187,9 +187,11 @@ def smaller(value):
     """The value without one of its parts. What makes an order defined stays."""
     if isinstance(value, list):
         for place, item in enumerate(value):
-            if item != {"$sort": {"_id": 1}}:
+            if item != {"$sort": {"_id": 1}} and "$z._id" not in str(item):
                 yield value[:place] + value[place + 1 :]
         for place, item in enumerate(value):
+            if "$z._id" in str(item):
+                continue
             yield from ([*value[:place], each, *value[place + 1 :]] for each in smaller(item))
     elif isinstance(value, dict):
         names = [name for name in value if name not in ("_id", "hint", "sort", "sortBy", "$sort", "$sortArray")]

@@ -18,15 +18,34 @@ KNOWN = {
     "For null at a position in an array of documents MongoDB's scans and its indexes disagree": (
         r"command=.*'[ar]\.\d[.\w]*': [^}]*(None|M(in|ax)Key)"
     ),
-    "MongoDB's $top and $bottom put a path through an empty array before null, and its sort does not": (
-        r"'r': \[\].*\$(top|bottom)N"
+    "MongoDB's $top and $bottom order arrays that are empty or lack the path otherwise than its sort": (
+        r"'r': \[(\]|[^]]*\{\}).*\$(top|bottom)N"
     ),
     "MongoDB counts as a change a product of NaN, the unsetting of a null element, and a sort that moves nothing": (
         r"((nan|NaN).*\$(mul|inc)'|'\$unset'|'\$each': \[\]).*Cairn: \{'counts': \[1, 0\], ('documents': .*), 'events'"
         r".*MongoDB: \{'counts': \[1, 1\], \4"
     ),
-    "MongoDB's $dateAdd is a second off before 1970": r"\$dateAdd.*'\$(add|subtract)'.*Cairn: \[.*MongoDB: \[",
+    "MongoDB's $dateAdd is a second off before 1970": (
+        r"\$dateAdd.*'\$(add|subtract|dateAdd)'.*Cairn: \[.*DatetimeMS\(-.*MongoDB: \["
+    ),
     "MongoDB moves a $match before a stage that would fail": r"'\$set'.*'\$match'.*Cairn: Failure",
+    "Cairn moves a $match before a stage that would fail": r"'\$set'.*'\$match'.*MongoDB: Failure.*PlanExecutor",
+    "MongoDB's sliding $stdDev is null beside an infinity or NaN, and wrong behind one": (
+        r"(nan|inf|NaN|Infinity).*'\$stdDev\w+': [^}]*'window'"
+    ),
+    "MongoDB's sliding sums lose small numbers when a large one leaves the window": (
+        r"(\d{16}|e\+\d\d).*'\$(avg|sum)': [^}]*'window'.*MongoDB:.*: -?0\.0\b"
+    ),
+    "MongoDB lets a difference of dates wrap around": r"Cairn: Failure.*date overflow in \$subtract.*MongoDB: \[",
+    "An event may name a field that $rename has given the value that it had": (
+        r"'\$rename'.*Cairn: (?P<stored>\{'counts.*), 'events'.*MongoDB: (?P=stored)"
+    ),
+    "MongoDB's $graphLookup finds a field by an empty array only until it has cached that value": (
+        r"\[\].*\[\].*'\$graphLookup'"
+    ),
+    "MongoDB keeps the place of a field that is missing from one expression and set by the next": (
+        r"\{'\$set': \{'(?P<field>\w)': .*\{'\$set': \{'(?P=field)': |'\$setField': \{'input': \{'x': '\$"
+    ),
     "It is not defined whether operands behind a null are evaluated": (
         r"\$(add|multiply|concat|bit|set[A-Z]).*Cairn: Failure.*'z': None"
     ),

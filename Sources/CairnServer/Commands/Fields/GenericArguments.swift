@@ -91,7 +91,7 @@ struct GenericArguments: Sendable {
             throw QueryError(.invalidOptions, "Command does not support writeConcern: \(command.name) writes nothing")
         }
         // The router sees to snapshots, and to what may stand in a transaction or goes on with a cursor.
-        guard command.traits.isDisjoint(with: [.readsViews, .transactional]),
+        guard !command.traits.contains(.transactional), !command.traits.contains(.readsViews),
             let level = body["readConcern"]?.asDocument?["level"]?.asString,
             ["majority", "linearizable", "available"].contains(level), !body.contains("autocommit")
         else { return }
