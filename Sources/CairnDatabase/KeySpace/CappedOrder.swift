@@ -11,8 +11,8 @@ import CairnProtocol
 /// ```
 ///
 /// Births cannot stand in for sequences: a birth is given when a write begins, so a tailable cursor could pass one that
-/// commits later. Sequences are given out once, in the order of the log. The leader decides what goes to make room and writes the
-/// deletions beside the insertion, so that every replica drops the same documents with the same log entry.
+/// commits later. Sequences are given out once, in the order of the log. The leader decides what goes to make room and
+/// writes the deletions beside the insertion, so that every replica drops the same documents with the same log entry.
 ///
 /// - Invariant: orders, places and documents are as many; `count` and `bytes` are theirs.
 enum CappedOrder {

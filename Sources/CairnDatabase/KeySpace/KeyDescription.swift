@@ -6,8 +6,8 @@ import CairnStorage
 /// The keys of a tablet in words, for people who look into files.
 ///
 /// An index's directions are in its descriptor, which a key does not carry. They are not needed: each field is tried both
-/// ways, and the head in front of the `_id`, a birth, a hash of it or 0, says where the fields end. Only `null` and `MaxKey` are each
-/// other's mirror.
+/// ways, and the head in front of the `_id`, a birth, a hash of it or 0, says where the fields end. Only `null` and
+/// `MaxKey` are each other's mirror.
 public enum KeyDescription {
     /// What `key` stands for, or its bytes where it stands for nothing that is known.
     public static func text(of key: ArraySlice<UInt8>) -> String {

@@ -26,7 +26,8 @@ final class MergedSources {
     private var isStarted = false
     /// Of the fields of the index that the query sorts by, up to the last, whether each descends.
     private let fields: [Bool]
-    /// Whether entries are compared as wholes: those fields are all that the index has, or a router would merge by ranks.
+    /// Whether entries are compared as wholes: those fields are all that the index has, or a router would merge by
+    /// ranks.
     private let isByWholeEntry: Bool
     /// Whether the index is read backwards.
     private let isDescending: Bool

@@ -33,7 +33,8 @@ struct ReadView {
         return found
     }
 
-    /// The key of the record that an id key (``KeySpace``) leads to, if there is one; nil where there is known to be none.
+    /// The key of the record that an id key (``KeySpace``) leads to, if there is one; nil where there is known to be
+    /// none.
     @inline(__always)
     func recordKey(under idKey: [UInt8]) throws -> [UInt8]? {
         guard KeySpace.isIDEntry(idKey[...]) else { return idKey }

@@ -22,7 +22,8 @@ extension RecordSource {
         return looksUpRecords ? document["_id"].map { ["_id": $0] } ?? Document() : Document()
     }
 
-    /// What names the place of a document: its number in the order of a capped collection, else its birth, else its key.
+    /// What names the place of a document: its number in the order of a capped collection, else its birth, else its
+    /// key.
     func recordID(of document: Document) throws -> Value {
         let key = collection.idKey(document["_id"] ?? .null)
         let view = parts.first { $0.collection.owns(key[...]) }?.view ?? view

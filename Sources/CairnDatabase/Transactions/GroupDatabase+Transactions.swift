@@ -188,8 +188,8 @@ extension GroupDatabase {
 }
 
 extension GroupRequest {
-    /// The id keys of the only records whose state can matter to what the request finds; nil when it searches. An insertion finds
-    /// nothing that it does not lock.
+    /// The id keys of the only records whose state can matter to what the request finds; nil when it searches. An
+    /// insertion finds nothing that it does not lock.
     fileprivate func namedRecords(in collection: CollectionState) -> [[UInt8]]? {
         let statements: [(filter: Document?, whole: Document)]
         switch operation {

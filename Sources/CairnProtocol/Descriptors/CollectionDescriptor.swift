@@ -84,8 +84,8 @@ public struct CollectionDescriptor: Hashable, Sendable {
         self.chunks = chunks
     }
 
-    /// Marks ``RecordLayout/byBirth`` in the stored options. A router of level 6, which a program with `CairnClient` may
-    /// have for long, drops the fields of a descriptor that it does not know, but hands all options on.
+    /// Marks ``RecordLayout/byBirth`` in the stored options. A router of level 6, which a program with `CairnClient`
+    /// may have for long, drops the fields of a descriptor that it does not know, but hands all options on.
     private static let birthsOption = "$births"
 
     /// `{_id: 1}`.

@@ -5,8 +5,8 @@ import CairnBSON
 /// A path through an array gives a key for each element (a multikey index); an empty array gives undefined, a missing
 /// field null. Only one array of a document may be spread out by one index.
 ///
-/// A *hashed* field is kept as the hash of its value and may lead through no array. A *wildcard* field gives two values of
-/// a key for each value of a document: the path, and what is there; see ``WildcardPaths``.
+/// A *hashed* field is kept as the hash of its value and may lead through no array. A *wildcard* field gives two values
+/// of a key for each value of a document: the path, and what is there; see ``WildcardPaths``.
 public struct IndexKeyExtractor: Sendable {
     public let pattern: Document
     /// Skip documents that have none of the fields.

@@ -15,7 +15,8 @@ public struct Projection: Sendable {
     public let positionalPath: String?
     /// The paths that are kept, when the projection does nothing else: what a covering index must have. `_id` included.
     public let includedPaths: [String]?
-    /// The fields of a `find` that get what is known about a document. The caller gives it to ``addingMetadata(to:of:sort:recordID:)``.
+    /// The fields of a `find` that get what is known about a document. The caller gives it to
+    /// ``addingMetadata(to:of:sort:recordID:)``.
     private var metadata: [(path: FieldPath, kind: Metadata)] = []
     private var remains: Remains?
 

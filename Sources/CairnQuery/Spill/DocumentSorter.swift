@@ -3,8 +3,8 @@ import CairnBSON
 /// Sorts documents within a bound of memory; with a limit it keeps no more than twice that many. What does not fit goes to a
 /// ``SpillStore``, in runs that are in order and are merged at the end.
 ///
-/// Documents that are equal to the order come by their `_id` or rank (``SortSpecification/totalKey(of:)``), and else in the
-/// order of their coming.
+/// Documents that are equal to the order come by their `_id` or rank (``SortSpecification/totalKey(of:)``), and else in
+/// the order of their coming.
 public struct DocumentSorter {
     private struct Entry {
         /// Bytes that order as the documents do.

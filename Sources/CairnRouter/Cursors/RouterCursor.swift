@@ -41,8 +41,8 @@ struct CursorStream {
 
     /// Makes the sort keys of what came, to compare streams by more than their first documents.
     ///
-    /// Documents that are equal to the order come by rank or `_id`. That depends neither on where batches end nor on how many
-    /// documents are wanted, and a node that reads all groups goes by it as well.
+    /// Documents that are equal to the order come by rank or `_id`. That depends neither on where batches end nor on
+    /// how many documents are wanted, and a node that reads all groups goes by it as well.
     mutating func makeKeys(_ order: SortSpecification) throws(QueryError) {
         var made: [[UInt8]] = []
         made.reserveCapacity(buffer.count)
