@@ -8,6 +8,9 @@ import struct
 import subprocess
 import threading
 import time
+import urllib.error
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from conftest import Cluster, raw_command
@@ -31,6 +34,23 @@ def move_leader(cluster, group, node, check=True):
 def terms(cluster):
     """Group -> its term, as its leader says."""
     return {group: cluster.status(node)[group]["term"] for group, node in cluster.wait_for_leaders().items()}
+
+
+def test_a_node_stays_ready_while_leaders_move(cluster):
+    cluster.wait_until_ready()
+
+    def probe():
+        try:
+            urllib.request.urlopen(f"http://127.0.0.1:{cluster.base + 1000}/readyz", timeout=20).close()
+        except urllib.error.HTTPError as error:
+            with error:
+                in_time(False, error.read().decode())
+
+    with ThreadPoolExecutor(1) as pool:
+        moves = pool.submit(lambda: [move_leader(cluster, 1, 2 + turn % 2) for turn in range(10)])
+        while not moves.done():
+            probe()
+        moves.result()
 
 
 def test_groups_of_a_killed_leader_take_writes_again_soon(cluster):
