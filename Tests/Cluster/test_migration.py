@@ -91,6 +91,16 @@ def test_a_migration_keeps_the_order_of_insertion(mongodb, cairn, tmp_path):
     assert list(cairn.owner.ordered.jobs.find()) == [{"_id": n} for n in [*order, -1]]
 
 
+def test_a_migration_keeps_fields_that_are_named_like_metadata(mongodb, cairn, tmp_path):
+    client = mongodb.as_replica_set().client
+    documents = [{"_id": -n, "$recordId": "mine", "$sortKey": 3, "$textScore": 2.5} for n in range(4)]
+    words = ("migrate", "--from", mongodb.uri("mover"), cairn.address_for("owner"), "--verify")
+    for some in (documents[:2], documents[2:]):
+        client.named.c.insert_many(some)
+        assert "switch now" in Shell(tmp_path).run(*words)
+    assert list(cairn.owner.named.c.find()) == documents
+
+
 @pytest.mark.parametrize("kind", ["replica set", "sharded cluster"])
 def test_a_migration_beside_writers_catalog_changes_and_interruptions_ends_equal(mongodb, cairn, tmp_path, kind):
     shell = Shell(tmp_path)

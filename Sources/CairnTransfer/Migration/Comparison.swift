@@ -23,11 +23,10 @@ package struct Comparison {
             do {
                 while suspects.count < Self.suspectsMax {
                     let page = try await migration.source.page(of: copy.definition, behind: last, after: migration.time)
-                    let documents = MongoSource.separatingBirths(page).documents
                     guard let id = page.last?["_id"] else { break }
-                    suspects += try await Self.differing(documents, in: copy.target(in: migration.cluster))
+                    suspects += try await Self.differing(page, in: copy.target(in: migration.cluster))
                     (count, last, doneBytes) = (
-                        count + page.count, id, documents.reduce(doneBytes) { $0 + $1.byteCount }
+                        count + page.count, id, page.reduce(doneBytes) { $0 + $1.byteCount }
                     )
                     migration.observer.advance(to: UInt64(doneBytes), about: "comparing \(copy.definition.fullName)")
                 }
@@ -64,7 +63,7 @@ package struct Comparison {
         var wrong: [Value] = []
         // Once more, since a time to live may have met one side earlier than the other.
         try await migration.source.fetch(suspects, of: definition, after: migration.time) {
-            wrong += try await Self.differing(MongoSource.separatingBirths($0).documents, in: target)
+            wrong += try await Self.differing($0, in: target)
         }
         if !wrong.isEmpty {
             let ids = wrong.prefix(5).map { ExtendedJSON.string(from: $0) }.joined(separator: ", ")

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnProtocol
 import OrderedCollections
 
 /// Copies a running MongoDB into a cluster, and keeps the copy up with it.
@@ -152,18 +153,17 @@ package final class Migration {
         }
         var (last, isAtEnd, failure): (Value?, Bool, (any Error)?) = (copy.last?["_id"], false, nil)
         repeat {
-            let page: [Document]
-            do { page = try await source.page(of: copy.definition, behind: last, after: time) } catch {
+            let (page, births): ([Document], [Birth])
+            do {
+                page = try await source.page(of: copy.definition, behind: last, after: time)
+                births = try await source.births(of: page, in: copy.definition, after: time)
+            } catch {
                 failure = error
                 break
             }
             (last, isAtEnd) = (page.last?["_id"], page.isEmpty)
             guard !isAtEnd else { break }
-            _ = take(
-                try await inserts.add {
-                    let (documents, births) = MongoSource.separatingBirths(page)
-                    return (documents, try await target.insert(documents, births: births))
-                })
+            _ = take(try await inserts.add { (page, try await target.insert(page, births: births)) })
         } while .now < end
         while take(try await inserts.next()) {}
         if let failure { throw failure }
@@ -228,7 +228,8 @@ package final class Migration {
             let some = Array(ids[start..<min(start + countMax, ids.count)])
             var held: [Document] = []
             func write() async throws {
-                let (documents, births) = MongoSource.separatingBirths(exchange(&held, with: []))
+                let documents = exchange(&held, with: [])
+                let births = try await source.births(of: documents, in: copy.definition, after: time)
                 refused += try await target.upsert(documents, births: births).compactMap { $0["_id"]?.compacted() }
             }
             try await source.fetch(some, of: copy.definition, after: time) { documents in

@@ -89,16 +89,23 @@ struct MongoSource: Sendable {
             .appending("collectionUUID", .binary(collection.uuid))
     }
 
-    /// Takes the record ids off documents that were read with them. As births they give the copy the source's order,
-    /// though it is read by `_id`.
-    static func separatingBirths(_ found: [Document]) -> (documents: [Document], births: [Birth]) {
-        (
-            found.map { $0.removing("$recordId") },
-            found.map { Birth(UInt64(clamping: $0["$recordId"]?.int64Exactly ?? 0)) }
-        )
+    /// The record ids of documents. As births they give the copy the source's order, though it is read by `_id`.
+    ///
+    /// They take a query of their own: `showRecordId` overwrites a document's own `$recordId`, and fails on some other
+    /// names of that kind.
+    func births(of documents: [Document], in collection: CollectionDefinition, after time: Timestamp?) async throws
+        -> [Birth]
+    {
+        let ids = documents.map { $0["_id"] ?? .null }
+        var recordIDs: [Value: Int64] = [:]
+        let fields: Document = ["projection": ["_id": 1], "showRecordId": true]
+        try await fetch(ids, of: collection, with: fields, after: time) { found in
+            for record in found { recordIDs[record["_id"] ?? .null] = record["$recordId"]?.int64Exactly }
+        }
+        return ids.map { Birth(UInt64(clamping: recordIDs[$0] ?? 0)) }
     }
 
-    /// The next documents by `_id`, with their record ids; none at the end.
+    /// The next documents by `_id`; none at the end.
     ///
     /// Each page is a query of its own. So it is no older than the changes that were read before it, which the buffer
     /// of a cursor could be.
@@ -106,7 +113,7 @@ struct MongoSource: Sendable {
         -> [Document]
     {
         var fields: Document = [
-            "sort": ["_id": 1], "hint": ["_id": 1], "showRecordId": true, "limit": Value(Self.pageDocuments),
+            "sort": ["_id": 1], "hint": ["_id": 1], "limit": Value(Self.pageDocuments),
             "batchSize": Value(Self.pageDocuments), "singleBatch": true,
         ]
         if let last {
@@ -119,7 +126,7 @@ struct MongoSource: Sendable {
         guard page.isEmpty, last != nil else { return page }
         // A scan from `min` ends before the greatest of all values.
         let greatest = find(
-            in: collection, ["filter": ["_id": .maxKey], "singleBatch": true, "showRecordId": true], after: time)
+            in: collection, ["filter": ["_id": .maxKey], "singleBatch": true], after: time)
         return try await server.run(greatest, in: collection.database).batch
     }
 
@@ -132,15 +139,15 @@ struct MongoSource: Sendable {
         try await server.drain(cursorIn: first, body)
     }
 
-    /// Gives `body` the documents with these `_id`s as they are now and with their record ids, a batch at a time.
+    /// Gives `body` the documents with these `_id`s as they are now, a batch at a time.
     func fetch(
-        _ ids: [Value], of collection: CollectionDefinition, after time: Timestamp?,
+        _ ids: [Value], of collection: CollectionDefinition, with fields: Document = Document(), after time: Timestamp?,
         _ body: ([Document]) async throws -> Void
     ) async throws {
         for filter in TargetCollection.filters(for: ids) {
             let command = find(
-                in: collection, ["filter": filter, "batchSize": Value(ids.count + 1), "showRecordId": true], after: time
-            )
+                in: collection, fields.appending("filter", filter).appending("batchSize", Value(ids.count + 1)),
+                after: time)
             try await server.retrying {
                 try await server.drain(cursorIn: try await server.run(command, in: collection.database), body)
             }
