@@ -302,6 +302,8 @@ def test_find_shows_record_ids_and_sort_keys(collection, count):
     assert [d["r"] for d in found] == sorted({d["$recordId"] for d in collection.find(show_record_id=True)})
     refused = [code(lambda kind=kind: collection.find_one({}, {"m": {"$meta": kind}})) for kind in ("sortKey", "x", 1)]
     assert refused == [2, 17308, 17307]
+    assert code(lambda: collection.find_one({}, {"a": 1, "a.b": shown["r"]})) == 31249
+    assert code(lambda: collection.find_one({}, {"a.b": 1, "a": shown["r"]})) == 31250
 
 
 def test_powers_of_two_that_bound_buckets_are_integers_where_they_are_whole(collection):

@@ -166,6 +166,13 @@ final class CollectionState: Sendable {
         self.owned = owned ?? collection.owned
     }
 
+    /// Whether a write may not add a value that the index has. A copy takes the duplicates that its original had before
+    /// `prepareUnique`.
+    @inline(__always)
+    func refusesDuplicates(in index: IndexState) -> Bool {
+        index.refusesDuplicates && (!descriptor.isCopy || index.descriptor.isUnique)
+    }
+
     /// Parses the long filters that a write is going to need. Not for a loop.
     func prepareFilters() {
         validation?.filter.prepare()

@@ -126,7 +126,7 @@ extension IndexChanges {
                     try changes.add(index, record: record, old: change.old, new: change.new, term.options)
                 }
             if isMultikey, !index.isMultikey { changes.newFlags.append((index.id, .multikey)) }
-            guard index.refusesDuplicates else { continue }
+            guard collection.refusesDuplicates(in: index) else { continue }
             let values = UniqueValues(of: change)
             if term.hasTransactions || !term.journals.isEmpty {
                 // A value that is given up is not free before the commit.
@@ -142,7 +142,7 @@ extension IndexChanges {
             }
         }
         if let known {
-            let unique = collection.indexes.filter(\.refusesDuplicates).flatMap { index in
+            let unique = collection.indexes.filter(collection.refusesDuplicates).flatMap { index in
                 (known[index.id]?.changes.bulks ?? []).map { UniqueBulk($0, in: index, record: record) }
             }
             if let need = try UniqueValues(of: change).validate(unique, &write) { return .needs(need) }

@@ -156,6 +156,9 @@ struct ProjectionParser {
         if mode == .exclusion && hasComputed {
             throw QueryError(ErrorCode(31252), "Cannot use an expression in an exclusion projection")
         }
+        // Metadata is added behind the tree, and must not meet its paths.
+        var claimed = tree
+        for (path, _) in metadata { try claimed.insert(.include, at: path) }
         switch idNode {
         case nil:
             // Part of it may be asked for.

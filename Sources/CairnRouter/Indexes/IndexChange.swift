@@ -88,8 +88,9 @@ struct IndexChange {
     ///
     /// - Returns: the fields of the reply that tell what was and what is.
     func apply(to descriptor: inout CollectionDescriptor) throws(QueryError) -> Document {
+        let before = descriptor.indexes.count(where: \.needsOneGroup)
         let reply = try change(&descriptor)
-        guard descriptor.groups.count == 1 || !descriptor.indexes.contains(where: \.needsOneGroup) else {
+        guard descriptor.groups.count == 1 || descriptor.indexes.count(where: \.needsOneGroup) <= before else {
             throw QueryError(.conflictingOperationInProgress, "\(descriptor.namespace) was sharded meanwhile")
         }
         return reply
