@@ -35,6 +35,15 @@ import Testing
         #expect(own.next(in: layout) == nil)
     }
 
+    @Test func aNewClusterDoesNotWaitForAMinorityThatHasNeverRun() throws {
+        var own = node(knowing: one...three)
+        #expect(own.next(in: layout, hasDialed: true) == nil, "alone it may be an old cluster's emptied node")
+        try own.hear(offer(one...three), from: NodeID(2))
+        #expect(own.next(in: layout, hasDialed: true) == three)
+        try own.hear(offer(one...three, at: two), from: NodeID(2))
+        #expect(own.next(in: layout, hasDialed: true) == two, "node 3 may have run at that level")
+    }
+
     @Test func aLostNodeIsNotWaitedFor() throws {
         var own = node(knowing: one...two)
         try own.hear(offer(one...two), from: NodeID(2))

@@ -1,5 +1,6 @@
 """Documents come back in the order of their insertion, as from a MongoDB on one machine."""
 
+import pathlib
 import random
 
 import pytest
@@ -143,6 +144,23 @@ def test_a_collection_is_converted_both_ways(cluster, collection, tmp_path):
     assert "does not exist" in shell.run("convert", f"{db.name}.nothing", cluster.uri, status=1)
 
 
+def test_a_collection_is_converted_with_the_duplicates_that_a_prepared_index_had(collection):
+    db = collection.database
+    collection.insert_many({"_id": -n, "a": n // 2} for n in range(4))
+    collection.create_index("a")
+    db.command("collMod", "c", index={"name": "a_1", "prepareUnique": True})
+    assert db.command("cairnConvert", "c", order="_id")["converted"]
+    assert ids(collection.find({"a": 0})) == [-1, 0]
+    assert code(lambda: collection.insert_one({"a": 0})) == 11000
+
+
+def test_ties_of_a_sort_that_spills_have_the_order_of_insertion(collection):
+    order = shuffled(1_200)
+    collection.insert_many({"_id": n, "same": 1, "ballast": "x" * 100_000} for n in order)
+    stages = [{"$sort": {"same": 1}}, {"$set": {"ballast": {"$strLenBytes": "$$ROOT.ballast"}}}]
+    assert ids(collection.aggregate(stages)) == order
+
+
 def test_a_clustered_collection_has_the_order_of_its_ids(db):
     collection = db.create_collection("c", clusteredIndex={"key": {"_id": 1}, "unique": True})
     collection.insert_many({"_id": name} for name in "mza")
@@ -160,6 +178,21 @@ def test_the_order_holds_from_the_first_write_of_a_cluster_and_over_a_change_of_
                 collection.insert_one({"_id": n})
             cluster.run("start", node)
         assert ids(collection.find()) == order
+    finally:
+        cluster.remove()
+
+
+def test_the_order_holds_in_a_new_cluster_whose_third_node_has_never_run():
+    cluster = Cluster(environment=AS_INSTALLED)
+    try:
+        (pathlib.Path(cluster.directory) / "nodes").write_text("3\n")
+        cluster.run("start", 1)
+        cluster.run("start", 2)
+        collection, order = cluster.node(1).test.c, shuffled(20)
+        collection.insert_many({"_id": n} for n in order)
+        assert ids(collection.find()) == order
+        cluster.run("start", 3)
+        assert ids(cluster.node(3).test.c.find()) == order
     finally:
         cluster.remove()
 

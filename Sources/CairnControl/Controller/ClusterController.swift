@@ -30,7 +30,10 @@ struct ClusterController {
 
     mutating func tick(_ report: NodeReport, _ replicas: ReplicaReport) -> [ControlAction] {
         var actions: [ControlAction] = []
-        if settings.loop == 0, let level = report.levels.next(in: report.layout) { actions.append(.raiseLevel(level)) }
+        let hasDialed = report.now >= settings.startedAt + settings.ticks(3)
+        if settings.loop == 0, let level = report.levels.next(in: report.layout, hasDialed: hasDialed) {
+            actions.append(.raiseLevel(level))
+        }
         actions += replicaActions(replicas, in: report.layout)
         let sharesIndexRules = nodesShareIndexRules(report)
         // The first loop hosts the meta group.

@@ -58,11 +58,24 @@ public struct ClusterLevel: Sendable {
     }
 
     /// The level to rise to; nil while it stays. Put it on the disk first, and then call ``rise(to:)``.
-    public func next(in layout: ClusterLayout) -> Level? {
-        let others = layout.nodes.filter { $0.id != node && $0.state != .lost }
+    ///
+    /// - Parameter hasDialed: whether the nodes that run have had the time to make their offers. From then on a new
+    ///   cluster does not wait for those that have yet to start: they hold nothing, and its first collections would
+    ///   lack what the level brings.
+    public func next(in layout: ClusterLayout, hasDialed: Bool = false) -> Level? {
+        var others = layout.nodes.filter { $0.id != node && $0.state != .lost }
+        if hasDialed, isNew(layout) { others.removeAll { peers[$0.id] == nil } }
         let knownToAll = others.reduce(offer.known.upperBound) { min($0, agreed(with: $1.id) ?? .first) }
         let reached = peers.values.reduce(knownToAll) { max($0, $1.cluster) }
         return reached > level ? reached : nil
+    }
+
+    /// Whether a majority of the meta group is heard, and no node has ever risen. A single node with an empty disk may
+    /// belong to an old cluster.
+    private func isNew(_ layout: ClusterLayout) -> Bool {
+        guard level == .first, peers.values.allSatisfy({ $0.cluster == .first }) else { return false }
+        let voters = layout.group(.meta)?.voters ?? []
+        return 2 * voters.count { $0 == node || peers[$0] != nil } > voters.count
     }
 
     public mutating func rise(to level: Level) {

@@ -15,8 +15,9 @@ extension Catalog {
         placement: CollectionDescriptor.Placement = .spread, chunks: [Chunk]? = nil, layout: RecordLayout? = nil,
         state: CatalogEntry.State = .ready, isCopy: Bool = false, _ context: CommandContext
     ) async throws(QueryError) -> CollectionDescriptor? {
-        let canHaveBirths = await caller.settles(at: .safeguards) && !options.contains("clusteredIndex")
         let id = try await store.nextCollectionID(context)
+        // Only now: a new cluster finds its level once the meta group has a majority.
+        let canHaveBirths = await caller.settles(at: .safeguards) && !options.contains("clusteredIndex")
         var uuid: [UInt8] = []
         for _ in 0..<2 {
             let word = caller.random()
