@@ -73,7 +73,7 @@ public struct ClusterLevel: Sendable {
     /// Whether a majority of the meta group is heard, and no node has ever risen. A single node with an empty disk may
     /// belong to an old cluster.
     private func isNew(_ layout: ClusterLayout) -> Bool {
-        guard level == .first, peers.values.allSatisfy({ $0.cluster == .first }) else { return false }
+        guard level == .first, !peers.isEmpty, peers.values.allSatisfy({ $0.cluster == .first }) else { return false }
         let voters = layout.group(.meta)?.voters ?? []
         return 2 * voters.count { $0 == node || peers[$0] != nil } > voters.count
     }
