@@ -14,7 +14,7 @@ install_packages() {
         wanted+=(libmongoc-dev pkg-config golang-mongodb-mongo-driver-dev golang-go libmongodb-java default-jdk-headless)
         wanted+=(node-mongodb nodejs php-mongodb php-cli)
         ;;
-    demo | bench-failover) wanted+=(python3 python3-venv) ;;
+    demo | bench-failover | bench-questions) wanted+=(python3 python3-venv) ;;
     compare) wanted+=(python3 etcd-server nghttp2-client postgresql) ;;
     bench-replication) wanted+=(python3 etcd-server nghttp2-client) ;;
     bench-documents) wanted+=(python3 python3-venv postgresql) ;;

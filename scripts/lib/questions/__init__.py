@@ -1,0 +1,1 @@
+"""Everyday questions to a document database, and the data that they are about (see scripts/bench questions)."""
