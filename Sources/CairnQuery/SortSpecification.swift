@@ -59,6 +59,14 @@ public struct SortSpecification: Sendable {
         keys = IndexKeyExtractor(paths: parts.map(\.path))
     }
 
+    private init() {
+        (source, parts, natural, collation, ranksTies) = (Document(), [], nil, nil, true)
+        keys = IndexKeyExtractor(paths: [])
+    }
+
+    /// The order of the ranks alone, for a stage that makes its own keys.
+    static let byRank = SortSpecification()
+
     /// True for `{}`: no order asked for.
     public var isEmpty: Bool { parts.isEmpty }
 

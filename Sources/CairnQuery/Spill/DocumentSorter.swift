@@ -6,34 +6,6 @@ import CairnBSON
 /// Documents that are equal to the order come by their `_id` or rank (``SortSpecification/totalKey(of:)``), and else in
 /// the order of their coming.
 public struct DocumentSorter {
-    private struct Entry {
-        /// Bytes that order as the documents do.
-        let key: [UInt8]
-        /// Where the rank begins, with which the key ends.
-        let rankStart: Int
-        /// Keeps documents with equal keys in the order of their coming.
-        let sequence: Int
-        let document: Document
-        /// The first bytes of the key as a number, which settles most comparisons.
-        let head: UInt64
-
-        init(_ document: Document, key: [UInt8], rankStart: Int, sequence: Int) {
-            self.rankStart = rankStart
-            self.key = key
-            self.sequence = sequence
-            self.document = document
-            var head: UInt64 = 0
-            for index in 0..<8 { head = head << 8 | (index < key.count ? UInt64(key[index]) : 0) }
-            self.head = head
-        }
-
-        func precedes(_ other: Entry) -> Bool {
-            if head != other.head { return head < other.head }
-            if key == other.key { return sequence < other.sequence }
-            return key.lexicographicallyPrecedes(other.key)
-        }
-    }
-
     private let order: SortSpecification
     private let limit: Int?
     private let bytesMax: Int
@@ -41,9 +13,7 @@ public struct DocumentSorter {
     /// What is sorted, for messages.
     private let name: String
     private let share: MemoryShare
-    private var entries: [Entry] = []
-    private var sequence = 0
-    private var bytes = 0
+    private var entries = SortBuffer()
     /// The key of the last document that is still wanted, once there are `limit` of them.
     private var worst: [UInt8]?
     private var runs: SpilledRuns<[UInt8]>?
@@ -76,7 +46,6 @@ public struct DocumentSorter {
     /// - Throws: code 292 when the documents do not fit and there is nowhere else to put them.
     public mutating func add(_ document: Document, rank: @autoclosure () -> [UInt8] = []) throws(QueryError) {
         var key = try order.ranksTies ? order.sortKey(of: document) : order.totalKey(of: document)
-        sequence += 1
         if let worst, !key.lexicographicallyPrecedes(worst) { return }
         let rankStart = key.count
         if order.ranksTies {
@@ -85,13 +54,15 @@ public struct DocumentSorter {
         }
         if document.byteCount > 1 << 10 { try WorkMeter.pass(document.byteCount >> 6) }
         // A copy, because a slice would keep the whole block alive that it was read from.
-        entries.append(Entry(document.compacted(), key: key, rankStart: rankStart, sequence: sequence))
-        bytes += document.byteCount + key.count + 96
-        if let limit, entries.count / 2 >= max(limit, 32) { try cut(limit) }
-        guard bytes <= bytesMax else { return try spillEntries() }
-        do throws(QueryError) { try share.hold(bytes) } catch {
+        entries.append(document.compacted(), key: key[...], rankCount: key.count - rankStart)
+        if let limit, entries.count / 2 >= max(limit, 32) {
+            try entries.sort(limit: limit)
+            if limit > 0 { worst = Array(entries.key(at: limit - 1)) }
+        }
+        guard entries.bytes <= bytesMax else { return try spillEntries() }
+        do throws(QueryError) { try share.hold(entries.bytes) } catch {
             // Others hold what this one may not.
-            guard spill != nil, bytes > Self.spilledBytesMin else { throw error }
+            guard spill != nil, entries.bytes > Self.spilledBytesMin else { throw error }
             try spillEntries()
         }
     }
@@ -101,12 +72,8 @@ public struct DocumentSorter {
 
     /// To be called once, after the last document and before the first ``next()``.
     public mutating func finish() throws(QueryError) {
-        if runs == nil {
-            try sort()
-            if let limit, entries.count > limit { entries.removeSubrange(limit...) }
-            return
-        }
-        if !entries.isEmpty { try spillEntries() }
+        if runs == nil { return try entries.sort(limit: limit) }
+        if entries.count > 0 { try spillEntries() }
         merge = try runs?.merged()
     }
 
@@ -123,14 +90,14 @@ public struct DocumentSorter {
             return nil
         }
         given += 1
-        rank = entries[given - 1].key[entries[given - 1].rankStart...]
-        return entries[given - 1].document
+        rank = entries.rank(at: given - 1)
+        return entries.document(at: given - 1)
     }
 
     /// What is written of an entry when it leaves memory.
-    private func stored(_ entry: Entry) -> Document {
-        guard order.ranksTies else { return entry.document }
-        return RankedDocument(entry.document, rank: Array(entry.key[entry.rankStart...])).encoded
+    private func stored(at index: Int) -> Document {
+        guard order.ranksTies else { return entries.document(at: index) }
+        return RankedDocument(entries.document(at: index), rank: Array(entries.rank(at: index))).encoded
     }
 
     private mutating func restore(_ stored: Document) -> Document {
@@ -153,7 +120,7 @@ public struct DocumentSorter {
         guard let store, given < entries.count else { return }
         do throws(QueryError) {
             let run = try store.makeRun()
-            for entry in entries[given...] { try run.append(stored(entry)) }
+            for index in given..<entries.count { try run.append(stored(at: index)) }
             _ = try run.rest(repeatsLast: false)
             laidDown = run
         } catch { return }
@@ -162,8 +129,8 @@ public struct DocumentSorter {
 
     /// Gives the memory back of what nobody will ask for.
     mutating func letGo() {
-        entries = []
-        given = 0
+        // The rank is a slice of all keys.
+        (entries, given, rank) = (SortBuffer(), 0, ArraySlice(rank.map(\.self)))
         share.letGo()
     }
 
@@ -173,12 +140,10 @@ public struct DocumentSorter {
                 .queryExceededMemoryLimitNoDiskUseAllowed,
                 "\(name) exceeded memory limit of \(bytesMax) bytes, but did not opt in to external sorting.")
         }
-        try sort()
-        if let limit, entries.count > limit { entries.removeSubrange(limit...) }
+        try entries.sort(limit: limit)
         let run = try spill.makeRun()
-        for entry in entries { try run.append(stored(entry)) }
-        entries = []
-        bytes = 0
+        for index in 0..<entries.count { try run.append(stored(at: index)) }
+        entries = SortBuffer()
         share.letGo()
         let order = order
         if runs == nil {
@@ -187,16 +152,5 @@ public struct DocumentSorter {
             }
         }
         try runs?.add(run)
-    }
-
-    private mutating func cut(_ limit: Int) throws(QueryError) {
-        try sort()
-        entries.removeSubrange(limit...)
-        if let last = entries.last { worst = last.key }
-        bytes = entries.reduce(0) { $0 + $1.document.byteCount + $1.key.count + 96 }
-    }
-
-    private mutating func sort() throws(QueryError) {
-        try entries.meteredSort(steps: 1) { $0.precedes($1) }
     }
 }

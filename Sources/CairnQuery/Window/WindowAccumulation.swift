@@ -126,7 +126,7 @@ final class EndColumn: WindowColumn {
     override func value(at index: Int) throws(QueryError) -> Value {
         let range = try frame.range(at: index)
         guard let end = wantsLast ? range.last : range.first else { return .null }
-        return try specification.input(of: partition.documents[end]) ?? .null
+        return try specification.input(of: partition.document(at: end)) ?? .null
     }
 }
 

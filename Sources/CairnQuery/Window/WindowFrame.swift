@@ -16,7 +16,7 @@ struct WindowFrame {
         self.partition = partition
         guard case .range(_, _, let unit) = bounds else { return }
         for index in 0..<partition.count {
-            let value = partition.sortValue(index)
+            let value = try partition.sortValue(index)
             if unit != nil {
                 guard case .date = value else {
                     throw QueryError(
@@ -57,17 +57,17 @@ struct WindowFrame {
             let first = min(max(start, 0), count)
             return first..<max(first, min(end, count - 1) + 1)
         case .range(let lower, let upper, let unit):
-            let current = partition.sortValue(index)
+            let current = try partition.sortValue(index)
             // The current document is itself; those with the same value are at a distance of 0.
             if case .current = lower {
                 low = index
             } else if let least = try Self.limit(lower, current, unit) {
-                while low < count, Value.compare(partition.sortValue(low), least) < 0 { low += 1 }
+                while low < count, try Value.compare(partition.sortValue(low), least) < 0 { low += 1 }
             }
             if case .current = upper {
                 high = index + 1
             } else if let greatest = try Self.limit(upper, current, unit) {
-                while high < count, Value.compare(partition.sortValue(high), greatest) <= 0 { high += 1 }
+                while high < count, try Value.compare(partition.sortValue(high), greatest) <= 0 { high += 1 }
             } else {
                 high = count
             }

@@ -13,20 +13,20 @@ extension WindowFunction {
                     bounds, over: partition, style: specification.sliding == .partials ? .partials : .anew,
                     bytesMax: bytesMax,
                     make: { () throws(QueryError) in try specification.makeAccumulator(group: nil) },
-                    input: { (index) throws(QueryError) in try specification.input(of: partition.documents[index]) })
+                    input: { (index) throws(QueryError) in try specification.input(of: partition.document(at: index)) })
             }
         case .covariance(let isSample, let pair, let bounds):
             return try AccumulatedColumn(
                 bounds, over: partition, style: .partials, bytesMax: bytesMax,
                 make: { () throws(QueryError) in CovarianceAccumulator(isSample: isSample) },
-                input: { (index) throws(QueryError) in try pair.evaluate(partition.documents[index]) })
+                input: { (index) throws(QueryError) in try pair.evaluate(partition.document(at: index)) })
         case .integral(let input, let unit, let bounds):
             let axis = try PartitionAxis(partition, unit: unit, "$integral")
             return try AccumulatedColumn(
                 bounds, over: partition, style: .partials, bytesMax: bytesMax,
                 make: { () throws(QueryError) in IntegralAccumulator(divisor: axis.divisor) },
                 input: { (index) throws(QueryError) in
-                    let y = try input.evaluate(partition.documents[index])
+                    let y = try input.evaluate(partition.document(at: index))
                     guard let y, !y.isNullish else { return nil }
                     guard y.isNumber else {
                         throw QueryError(
@@ -69,7 +69,7 @@ struct PartitionAxis {
 
     /// - Throws: code 5624900 for what is no date although there is a unit, 5624902 for the reverse.
     func value(at index: Int) throws(QueryError) -> Value {
-        let value = partition.sortValue(index)
+        let value = try partition.sortValue(index)
         if wantsDates {
             guard case .date(let moment) = value else {
                 throw QueryError(
@@ -117,7 +117,7 @@ final class DerivativeColumn: WindowColumn {
     }
 
     private func height(_ index: Int) throws(QueryError) -> Value? {
-        guard let value = try input.evaluate(axis.partition.documents[index]), !value.isNullish else { return nil }
+        guard let value = try input.evaluate(axis.partition.document(at: index)), !value.isNullish else { return nil }
         guard value.isNumber else {
             throw QueryError(
                 .typeMismatch, "$derivative input must not evaluate to a \(value.type.alias)")
@@ -142,7 +142,7 @@ final class MovingAverageColumn: WindowColumn {
     }
 
     override func value(at index: Int) throws(QueryError) -> Value {
-        if let value = try input.evaluate(partition.documents[index]), let number = value.asDecimal128 {
+        if let value = try input.evaluate(partition.document(at: index)), let number = value.asDecimal128 {
             average = average.map { number * alpha + $0 * (.one - alpha) } ?? number
             hasDecimals = hasDecimals || value.type == .decimal128
         }
@@ -168,7 +168,7 @@ final class ShiftColumn: WindowColumn {
     override func value(at index: Int) throws(QueryError) -> Value {
         let place = index + distance
         guard place >= 0, place < partition.count else { return otherwise }
-        return try input.evaluate(partition.documents[place]) ?? otherwise
+        return try input.evaluate(partition.document(at: place)) ?? otherwise
     }
 }
 
@@ -179,6 +179,8 @@ final class RankColumn: WindowColumn {
     private let partition: WindowPartition
     private let kind: Kind
     private var rank: Int64 = 0
+    /// What the document before is sorted by.
+    private var former: [Value] = []
 
     init(_ partition: WindowPartition, _ kind: Kind) {
         self.partition = partition
@@ -186,9 +188,9 @@ final class RankColumn: WindowColumn {
     }
 
     override func value(at index: Int) throws(QueryError) -> Value {
-        let isTie =
-            index > 0
-            && partition.order?.compare(values: partition.keys[index - 1], partition.keys[index]) == 0
+        let values = try partition.sortValues(index)
+        let isTie = index > 0 && partition.order?.compare(values: former, values) == 0
+        former = values
         switch kind {
         case .number: rank = Int64(index + 1)
         case .rank: if !isTie { rank = Int64(index + 1) }
@@ -228,7 +230,7 @@ final class LinearFillColumn: WindowColumn {
             }
         }
         guard let left, let right else { return .null }
-        let x = Self.number(partition.sortValue(index))
+        let x = try Self.number(partition.sortValue(index))
         let isDecimal = [left.x, left.y, right.x, right.y, x].contains { Numbers.kind($0) == .decimal }
         if isDecimal {
             func decimal(_ value: Value) -> Decimal128 { value.asDecimal128 ?? .nan }
@@ -242,7 +244,7 @@ final class LinearFillColumn: WindowColumn {
 
     /// The document's point; nil when its input is null. Checks the order on the way.
     private func point(_ index: Int) throws(QueryError) -> (x: Value, y: Value)? {
-        let x = partition.sortValue(index)
+        let x = try partition.sortValue(index)
         switch x {
         case .date: break
         default:
@@ -253,7 +255,7 @@ final class LinearFillColumn: WindowColumn {
             }
         }
         if index > 0 {
-            let former = partition.sortValue(index - 1)
+            let former = try partition.sortValue(index - 1)
             guard Value.compare(former, x) != 0 else {
                 throw QueryError(
                     ErrorCode(6_050_106), "There can be no repeated values in the sort field when using $linearFill")
@@ -263,7 +265,7 @@ final class LinearFillColumn: WindowColumn {
                     .typeMismatch, "Conflicting types for the sort field of $linearFill: numbers and dates cannot mix")
             }
         }
-        guard let y = try input.evaluate(partition.documents[index]), !y.isNullish else { return nil }
+        guard let y = try input.evaluate(partition.document(at: index)), !y.isNullish else { return nil }
         guard y.isNumber else {
             throw QueryError(
                 .typeMismatch, "Value to be filled must be numeric or nullish, but found type \(y.type.alias)")
@@ -289,7 +291,7 @@ final class LastObservedColumn: WindowColumn {
     }
 
     override func value(at index: Int) throws(QueryError) -> Value {
-        if let value = try input.evaluate(partition.documents[index]), !value.isNullish { last = value }
+        if let value = try input.evaluate(partition.document(at: index)), !value.isNullish { last = value }
         return last
     }
 }

@@ -40,6 +40,17 @@ enum WindowFunction: Sendable {
     case linearFill(ExpressionProgram)
     case lastObserved(ExpressionProgram)
 
+    /// The expression that it evaluates on documents.
+    var input: ExpressionProgram? {
+        switch self {
+        case .accumulate(let accumulator, _): accumulator.input
+        case .covariance(_, let input, _), .derivative(let input, _, _), .integral(let input, _, _): input
+        case .expMovingAverage(let input, _), .shift(let input, _, _): input
+        case .linearFill(let input), .lastObserved(let input): input
+        case .rank, .denseRank, .documentNumber: nil
+        }
+    }
+
     /// The weight of the newest value in an exponential moving average.
     enum Weight: Sendable {
         /// That of a plain average over so many values: 2 / (N + 1).

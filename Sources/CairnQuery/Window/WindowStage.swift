@@ -2,55 +2,82 @@ import CairnBSON
 
 /// `$setWindowFields`: fields computed from the documents around each document.
 ///
-/// It takes in everything, puts it in order (partitions in the order of their values, in each the order asked for), and
-/// then gives one document at a time, with each field computed as it is reached; so beside the documents it holds what
-/// sliding windows need and no columns of results.
+/// It sorts its input by partition and then by the order asked for, and takes one partition at a time from the sorter.
+/// Each field is computed as its document is reached. Both the sorter and the partition spill.
 final class WindowRunner: BlockingRunner {
-    private struct Entry {
-        let partition: Value
-        let key: [Value]
-        let number: Int
-        let document: Document
-    }
+    private static let name = "$setWindowFields"
 
     private let specification: WindowFieldsSpecification
     private let collation: Collation?
     private let bytesMax: Int
-    private let share: MemoryShare
-    private var entries: [Entry] = []
-    private var bytes = 0
+    private var sorter: DocumentSorter
+    /// The first document of the next partition. The sorter's rank is its key.
+    private var ahead: Document?
+    private let partition: WindowPartition
     private var position = 0
-    private var partitionEnd = 0
-    private var partitionStart = 0
     private var columns: [WindowColumn] = []
 
     init(_ specification: WindowFieldsSpecification, _ upstream: StageRunner, _ context: QueryContext) {
         self.specification = specification
         (bytesMax, collation) = (context.memoryBytesMax, context.collation)
-        share = MemoryShare(context.memory)
+        sorter = DocumentSorter(
+            .byRank, limit: nil, bytesMax: context.sortBytesMax, spill: context.spill, memory: context.memory,
+            name: Self.name)
+        partition = WindowPartition(documents: PagedDocuments(of: Self.name, context), order: specification.order)
         super.init(upstream)
     }
 
-    override func finishInput() throws(QueryError) { try sort() }
+    override var spillCount: Int? { sorter.spillCount + partition.documents.spillCount }
+
+    override func take(_ document: Document) throws(QueryError) {
+        let value = try specification.partitionBy?.evaluate(document) ?? .null
+        if case .array = value {
+            throw QueryError(
+                .typeMismatch, "An expression used to partition cannot evaluate to value of type array")
+        }
+        var key = KeyEncoding.encode(value.isNullish ? .null : try value.meteredKey(under: collation))
+        if let order = specification.order { key += try order.sortKey(of: document) }
+        try sorter.add(document, rank: key)
+    }
+
+    override func finishInput() throws(QueryError) {
+        try sorter.finish()
+        ahead = try sorter.next()
+    }
 
     override func letGo() {
-        entries = []
+        sorter.letGo()
+        partition.documents.letGo()
         columns = []
-        share.letGo()
     }
 
     override func give() throws(QueryError) -> Document? {
-        guard position < entries.count else { return nil }
-        if position == partitionEnd { try beginPartition() }
-        var document = entries[position].document
+        if position == partition.count, try !beginPartition() { return nil }
+        var document = try partition.document(at: position)
         for (output, column) in zip(specification.outputs, columns) {
             try WorkMeter.pass(8 + document.byteCount >> 3)
-            document = try Self.adding(
-                column.value(at: position - partitionStart), at: output.path.components[...], to: document)
-            try Pipeline.check(document, madeBy: "$setWindowFields")
+            document = try Self.adding(column.value(at: position), at: output.path.components[...], to: document)
+            try Pipeline.check(document, madeBy: Self.name)
         }
         position += 1
         return document
+    }
+
+    /// - Returns: false when there is none left.
+    private func beginPartition() throws(QueryError) -> Bool {
+        guard ahead != nil else { return false }
+        let key = sorter.rank.prefix(KeyEncoding.skip(sorter.rank) ?? sorter.rank.count)
+        partition.documents.removeAll()
+        while let document = ahead, sorter.rank.starts(with: key) {
+            try WorkMeter.pass(4)
+            try partition.documents.append(document)
+            ahead = try sorter.next()
+        }
+        position = 0
+        columns = try specification.outputs.map { (output) throws(QueryError) in
+            try output.function.column(over: partition, bytesMax: bytesMax)
+        }
+        return true
     }
 
     /// As `$addFields` does it: in each element of an array on the way.
@@ -65,72 +92,29 @@ final class WindowRunner: BlockingRunner {
             for element in array {
                 try WorkMeter.pass(2)
                 elements.append(try within(element))
-                try Pipeline.check(byteCount: elements.byteCount, madeBy: "$setWindowFields")
+                try Pipeline.check(byteCount: elements.byteCount, madeBy: Self.name)
             }
             return .array(elements.finish())
         }
         guard let name = path.first?.name else { return document }
         return document.replacing(name.string, with: path.count == 1 ? new : try within(document[name]))
     }
-
-    override func take(_ document: Document) throws(QueryError) {
-        let partition = try specification.partitionBy?.evaluate(document) ?? .null
-        if case .array = partition {
-            throw QueryError(
-                .typeMismatch, "An expression used to partition cannot evaluate to value of type array")
-        }
-        let entry = Entry(
-            partition: partition.isNullish ? .null : try partition.meteredKey(under: collation),
-            key: try specification.order?.keyValues(of: document) ?? [], number: entries.count, document: document)
-        entries.append(entry)
-        bytes += document.byteCount + 128 + entry.key.count * 48 + MemorySize.of(partition)
-        if bytes > bytesMax { throw Self.memoryExceeded("$setWindowFields", bytesMax) }
-        try share.hold(bytes)
-    }
-
-    private func sort() throws(QueryError) {
-        try entries.meteredSort { left, right in
-            let partitions = Value.compare(left.partition, right.partition)
-            if partitions != 0 { return partitions < 0 }
-            let keys = specification.order?.compare(values: left.key, right.key) ?? 0
-            return keys != 0 ? keys < 0 : left.number < right.number
-        }
-    }
-
-    private func beginPartition() throws(QueryError) {
-        partitionStart = position
-        let value = entries[position].partition
-        partitionEnd = position + 1
-        while partitionEnd < entries.count, Value.compare(entries[partitionEnd].partition, value) == 0 {
-            partitionEnd += 1
-        }
-        let members = entries[partitionStart..<partitionEnd]
-        let partition = WindowPartition(
-            documents: members.map(\.document), keys: members.map(\.key), order: specification.order)
-        columns = []
-        for output in specification.outputs {
-            columns.append(try output.function.column(over: partition, bytesMax: bytesMax))
-        }
-    }
 }
 
 /// The documents of one partition, in order.
-final class WindowPartition {
-    let documents: [Document]
-    /// What each document is sorted by, one value a field of the order.
-    let keys: [[Value]]
+struct WindowPartition {
+    let documents: PagedDocuments
     let order: SortSpecification?
-
-    init(documents: [Document], keys: [[Value]], order: SortSpecification?) {
-        self.documents = documents
-        self.keys = keys
-        self.order = order
-    }
 
     var count: Int { documents.count }
 
-    /// The value that the document at `index` is sorted by, for functions whose order has one field.
-    func sortValue(_ index: Int) -> Value { keys[index][0] }
+    func document(at index: Int) throws(QueryError) -> Document { try documents.document(at: index) }
+
+    /// What the document at `index` is sorted by, one value a field of the order.
+    func sortValues(_ index: Int) throws(QueryError) -> [Value] { try order?.keyValues(of: document(at: index)) ?? [] }
+
+    /// The same for functions whose order has one field.
+    func sortValue(_ index: Int) throws(QueryError) -> Value { try sortValues(index)[0] }
 }
 
 /// One field's values over a partition.
