@@ -253,12 +253,16 @@ import Testing
         ]
         for filter in open {
             #expect(try count(filter) == count(filter, ["hint": ["$natural": 1]]), "\(filter)")
-            #expect(try statistics(filter)["totalDocsExamined"] != 0, "\(filter)")
+            let scan = try statistics(filter)["executionStages"]?.asDocument?["inputStage"]?.asDocument
+            #expect(scan?["stage"] != "COUNT_SCAN", "\(filter)")
         }
         // With an array there may be several keys a document.
         try group.insert(["_id": 200, "a": [1, 2]])
         #expect(try count(["a": ["$gte": 1]]) == 5)
-        #expect(try statistics(["a": ["$gte": 1]])["totalDocsExamined"] == 5)
+        #expect(try statistics(["a": ["$gte": 1]])["totalDocsExamined"] == 0)
+        // Two conditions may hold of two elements.
+        let both: Document = ["a": ["$gt": 1, "$lt": 2]]
+        #expect(try count(both) == 1 && statistics(both)["totalDocsExamined"] != 0)
     }
 
     @Test func multikeyBoundsOfOneArrayAreNotCombined() throws {

@@ -34,7 +34,13 @@ import Testing
         (["{'$limit': 5}", "{'$replaceWith': {'y': 1}}"], "{'_id': 1}"),
         (
             ["{'$limit': 5}", "{'$group': {'_id': null, 't': {'$top': {'sortBy': {'a.b': 1}, 'output': '$c'}}}}"],
-            "{'c': 1, 'a': 1, '_id': 0}"
+            "{'a': 1, 'c': 1, '_id': 0}"
+        ),
+        (
+            [
+                "{'$setWindowFields': {'partitionBy': '$p', 'sortBy': {'s': 1}, 'output': {'z': {'$locf': '$v'}}}}",
+                "{'$facet': {'f': [{'$bucketAuto': {'groupBy': '$b', 'buckets': 2}}], 'g': [{'$count': 'n'}]}}",
+            ], "{'s': 1, 'z': 1, 'p': 1, 'v': 1, 'b': 1, '_id': 0}"
         ),
     ])
     func areTheFieldsThatAreLookedAt(stages: [String], expected: String) throws {

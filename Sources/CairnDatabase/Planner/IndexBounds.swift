@@ -99,7 +99,8 @@ struct IndexBounds {
         }
         let bounded = index.paths.prefix(pointFields + (hasRange ? 1 : 0))
         isExact =
-            wildcard == nil && !index.isMultikey && index.collation == nil && index.extractor.hashedField == nil
+            wildcard == nil && index.collation == nil && index.extractor.hashedField == nil
+            && (!index.isMultikey || filter.isOneConditionOnElements)
             && filter.keyedPaths?.allSatisfy(bounded.contains) == true
         if !hasRange, !isEmpty {
             ranges = prefixes.map { KeyRange(lower: $0, upper: ByteOrder.successor(ofPrefix: $0) ?? []) }

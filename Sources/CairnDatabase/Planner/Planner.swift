@@ -9,7 +9,8 @@ import CairnStorage
 /// gives the order asked for, and so does `$or`, when each of its branches has an index. Among several candidates the one
 /// is taken that will read least, as far as the sizes of the stretches tell; see ``PlanCosts``. Among those that are about
 /// equal, rules decide: the one with the most fields pinned to values, then one with a range behind them, then one that gives
-/// the order, then the shortest. Without any candidate everything is scanned.
+/// the order, then the shortest. Everything is scanned where there is no candidate, or where the order of the documents does
+/// not count and the best one would look up a large share of them.
 ///
 /// The sizes are those of this replica's tables, so that two replicas may go two ways to the same documents.
 struct Planner {
@@ -18,6 +19,8 @@ struct Planner {
     let view: ReadView
     /// How the query compares strings; nil for by their bytes.
     var collation: Collation?
+    /// Over how many groups the plan will run. The view shows one of them, which gives its share of a limit.
+    var groupCount = 1
 
     func plan(
         _ filter: Filter, sort: SortSpecification?, limit: Int? = nil, hint: Value?, window: KeyWindow? = nil
@@ -59,8 +62,13 @@ struct Planner {
             }
             return PlanChoice(winner: scan)
         }
-        let (best, shape) = try remembered(candidates, filter, sort, limit: limit)
+        let (best, shape) = try remembered(candidates, filter, sort, limit: limit.map { ($0 - 1) / groupCount + 1 })
         var winner = candidates.remove(at: best).plan
+        if sort == nil, limit == nil, let needs, needs.ignoresOrder, needs.fetches(by: winner), isSlowerThanScan(winner)
+        {
+            let scan = Plan(access: .collection(descending: false), providesSort: true)
+            return PlanChoice(winner: scan, rejected: [winner] + candidates.map(\.plan))
+        }
         winner.shape = shape
         return PlanChoice(winner: winner, rejected: candidates.map(\.plan))
     }
@@ -128,14 +136,30 @@ struct Planner {
     /// Whether so few entries lie within the bounds that it is quicker to look up their documents than to look at all
     /// documents.
     private func isShort(_ index: IndexState, _ bounds: IndexBounds) -> Bool {
-        let records = KeySpace.prefix(collection.id, .records)
-        let end = KeySpace.prefix(collection.id, IndexID(1))
         guard let entries = try? view.estimateEntries(of: .index(index, bounds, descending: false)),
-            let documents = try? view.engine.estimateEntries(from: records[...], to: end[...], mode: .cacheOnly)
+            let documents = estimatedDocuments
         else { return false }
         // A stretch that has to be looked for costs as much as an entry.
-        return max(entries, Double(bounds.ranges.count)) * Self.lookupCost < Double(documents)
+        return max(entries, Double(bounds.ranges.count)) * Self.lookupCost < documents
     }
+
+    private func isSlowerThanScan(_ plan: Plan) -> Bool {
+        if case .index(let index, _, _) = plan.access, index.isClustered { return false }
+        guard let entries = try? view.estimateEntries(of: plan.access), entries > Self.comparedEntriesMin,
+            let documents = estimatedDocuments
+        else { return false }
+        return entries * Self.lookupCost > documents
+    }
+
+    /// Nil while the sizes of the tables are not in memory.
+    private var estimatedDocuments: Double? {
+        let records = KeySpace.records(of: collection.id)
+        return (try? view.engine.estimateEntries(from: records.lower[...], to: records.upper[...], mode: .cacheOnly))
+            .map(Double.init)
+    }
+
+    /// An estimate of fewer entries, some data blocks, is too rough to give an index up for.
+    private static let comparedEntriesMin = 4_096.0
 
     /// To look up the document of an index entry takes so many times what it takes to come upon the next document.
     private static let lookupCost = 4.0
@@ -173,19 +197,19 @@ struct Planner {
     /// All of an index that has what the query looks at, where that is less work than to scan the documents.
     private func wholeIndex(_ filter: Filter, _ needs: QueryNeeds) throws -> Plan? {
         let hasOrder = collection.hasBirths || collection.cappedLimits != nil
-        guard let shown = needs.shown, needs.isDistinct || needs.ignoresOrder || !hasOrder else { return nil }
+        guard needs.shown != nil, needs.ignoresOrder || !hasOrder else { return nil }
         // The bounds of a long filter cost more than the sample.
         if filter.source.byteCount > Self.longFilterBytes, try !hasLargeDocuments() { return nil }
         var best: (plan: Plan, index: IndexState)?
         for index in collection.indexes where isUsable(index) {
             guard !index.descriptor.isSparse, index.extractor.condition == nil else { continue }
-            if let best, best.index.paths.count <= index.paths.count { continue }
             let access = Access.index(index, IndexBounds(index, filter), descending: false)
             let plan = Plan(access: access, providesSort: true)
+            if needs.ignoresOrder, filter.isAlwaysTrue, needs.runs(by: plan)?.fields.count == 1 { return plan }
+            if let best, best.index.paths.count <= index.paths.count { continue }
             if needs.covering(by: plan) != nil { best = (plan, index) }
         }
         guard let best else { return nil }
-        if needs.isDistinct, filter.isAlwaysTrue, best.index.paths[0] == shown[0] { return best.plan }
         return try hasLargeDocuments() ? best.plan : nil
     }
 

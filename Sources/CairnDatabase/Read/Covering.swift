@@ -71,29 +71,3 @@ struct Covering: Sendable {
         builder.append(route[0], value)
     }
 }
-
-/// What a query looks at of the documents that it finds.
-struct QueryNeeds {
-    /// The paths that are shown or computed with; nil when it may be anything.
-    let shown: [String]?
-    let filter: Filter
-    let sort: SortSpecification?
-    /// Whether only the different values at the one path count that is shown.
-    var isDistinct = false
-    /// Whether the result is the same in whatever order the documents come.
-    var ignoresOrder = false
-
-    /// How entries alone answer the query by this plan; nil when documents are needed.
-    func covering(by plan: Plan) -> Covering? {
-        guard let shown, case .index(let index, let bounds, _) = plan.access, !index.isOnID else {
-            return nil
-        }
-        var needs = Set(shown)
-        if !bounds.isExact {
-            guard let asked = filter.neededPaths else { return nil }
-            needs.formUnion(asked)
-        }
-        if let sort, !plan.providesSort { needs.formUnion(sort.fields.map(\.path)) }
-        return Covering(index, needs: needs)
-    }
-}

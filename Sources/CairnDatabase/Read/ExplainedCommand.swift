@@ -26,13 +26,8 @@ struct ExplainedCommand {
             arguments = try FindArguments(command)
             purpose = .find
         case "count", "distinct":
-            arguments = try FindArguments(command)
-            arguments.sort = nil
-            arguments.projection = nil
-            if name == "distinct" {
-                arguments.shown = command["key"]?.stringValue.map { [$0] }
-                arguments.isDistinct = true
-            }
+            arguments = try FindArguments(
+                summarizing: command, distinctKey: name == "distinct" ? command["key"]?.stringValue : nil)
             purpose = name == "count" ? .count : .distinct
         case "findAndModify", "findandmodify":
             arguments = try FindArguments(command)
@@ -82,16 +77,7 @@ struct ExplainedCommand {
                 }
                 if try statement.update.apply(to: document, matchedIndex: index).isModified { modified += 1 }
             }
-        case .distinct:
-            if var scan = DistinctScan(of: stream, arguments), let key = arguments.shown?.first {
-                var values = try Distinct(path: key, collation: arguments.collation(in: stream.source.collection))
-                try scan.collect(into: &values)
-                return PlanStages.Counts(
-                    keysExamined: scan.keysExamined, documentsExamined: scan.documentsExamined,
-                    matched: values.values.count, returned: values.values.count)
-            }
-            while try stream.next() != nil {}
-        case .find, .delete, .aggregate:
+        case .find, .distinct, .delete, .aggregate:
             while stream.returned < documentsMax, try stream.next() != nil {}
         }
         var counts = PlanStages.Counts(stream)
@@ -132,8 +118,10 @@ struct ExplainedCommand {
         var keyUse: PlanStages.KeyUse?
         if isCount, plan.isExact {
             keyUse = .toCount
+        } else if stream.needs.runs(by: plan) != nil {
+            keyUse = .asValues
         } else if covering != nil {
-            keyUse = DistinctScan(of: stream, arguments, by: plan) == nil ? .asDocuments : .asValues
+            keyUse = .asDocuments
         }
         var stages = PlanStages(plan, arguments, stream.filter, counts: counts, looksAtKeysOnly: keyUse)
         if let sort = arguments.sort, !sort.isEmpty, sort["$natural"] == nil, !plan.providesSort {

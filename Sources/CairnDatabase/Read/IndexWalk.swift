@@ -7,6 +7,8 @@ final class IndexWalk {
     let bounds: IndexBounds
     /// How entries are answers without their documents, where that is so.
     let covering: Covering?
+    /// Set where it gives one entry of each value.
+    let skipScan: SkipScan?
     /// Whether a record may have several entries that are looked at.
     let mayRepeat: Bool
     /// Of the index, for each field.
@@ -25,20 +27,26 @@ final class IndexWalk {
     private var stepsMax = IndexWalk.stepsMax
     private static let stepsMax = 6
 
-    init(_ index: IndexState, _ bounds: IndexBounds, descending: Bool, covering: Covering?) {
+    init(_ index: IndexState, _ bounds: IndexBounds, descending: Bool, covering: Covering?, runs: SkipScan.Runs?) {
+        skipScan = runs.map { SkipScan($0, over: bounds.ranges, descending: descending) }
         self.covering = covering
         self.index = index
         self.bounds = bounds
         collection = KeySpace.collection(startingKey: index.prefix)
         isDescending = descending
-        mayRepeat = index.isMultikey || bounds.mayRepeat
         self.descending = index.descending
         let isPoint = bounds.ranges.count == 1 && bounds.pointFields == index.descending.count
+        // A document has each key once.
+        mayRepeat = bounds.mayRepeat || index.isMultikey && !(isPoint && index.extractor.wildcard == nil)
         valuesEnd = isPoint && index.extractor.wildcard == nil ? bounds.ranges[0].lower.count : nil
     }
 
     /// Moves to the next entry and returns the cursor that is there; nil when there is none.
     func next(in view: ReadView) throws -> RangeCursor? {
+        if let skipScan {
+            cursor = try skipScan.next(in: view)
+            return cursor
+        }
         let ranges = bounds.ranges
         if ranges.count > 1, !isDescending { return try moveThrough(ranges, in: view) }
         while true {

@@ -45,9 +45,9 @@ final class MergedSources {
     private var current: Int?
 
     /// - Parameter sortedFields: how many of the index's fields the query sorts by, up to the last of them.
-    init(_ parts: [CollectionPart], access: Access, covering: Covering?, sortedFields: Int) {
+    init(_ parts: [CollectionPart], access: Access, covering: Covering?, runs: SkipScan.Runs?, sortedFields: Int) {
         all = parts.map {
-            RecordSource(view: $0.view, collection: $0.collection, access: access, covering: covering)
+            RecordSource(view: $0.view, collection: $0.collection, access: access, covering: covering, runs: runs)
         }
         places = Array(repeating: Place(), count: all.count)
         isByEntries = all.first?.goesByEntries ?? false
@@ -79,6 +79,9 @@ final class MergedSources {
         chosenMax = Self.chosenLimit
         for source in all { source.expectAll() }
     }
+
+    /// See ``RecordSource/countEntries(most:)``.
+    func countEntries(most: Int) throws -> Int { try all.reduce(0) { try $0 + $1.countEntries(most: most - $0) } }
 
     func liftLimit() { for source in all { source.liftLimit() } }
 

@@ -129,7 +129,7 @@ extension Query {
         let documentBytesMax = body.isAnswer ? Pipeline.answerBytesMax : Self.sentBytesMax
         let (source, pipeline) = try aggregateSource(body.document, countsEqual: !joined.isEmpty)
         noteUse(of: source.plan)
-        if let counted = try countedAggregate(source, pipeline) {
+        if batchSize != 0, let counted = try countedAggregate(source, pipeline) {
             return try firstBatch(
                 of: counted, batchSize: batchSize, isRanked: body.isRanked, documentBytesMax: documentBytesMax)
         }
@@ -143,16 +143,16 @@ extension Query {
             documentBytesMax: documentBytesMax)
     }
 
-    /// A pipeline that wants to know no more of the documents than how many there are, where that is known; nil for any
-    /// other.
+    /// A pipeline that wants to know no more of the documents than how many there are; nil for any other.
     private func countedAggregate(_ source: QueryStream, _ pipeline: Pipeline) throws -> sending AggregateStream? {
+        guard let pipeline = pipeline.takingCount else { return nil }
         // With a hint the documents of that index are meant.
-        guard source.filter.isAlwaysTrue, !AggregateBody(request.body).hasHint, !pipeline.startsWithDocuments,
-            pipeline.takingAll(0) != nil, let totals = try totals(in: makeView()),
-            let (pipeline, document) = pipeline.takingAll(totals.documents)
-        else { return nil }
-        let documents = totals.documents == 0 ? [] : [document]
-        return AggregateStream(source: GivenDocuments(documents), pipeline: pipeline, joined: joinedCollections)
+        let meansAll = source.filter.isAlwaysTrue && !AggregateBody(request.body).hasHint
+        let known = meansAll ? try totals(in: makeView()).map { Int($0.documents) } : nil
+        let count = try known ?? sharedCount(source, .everything) ?? source.count()
+        return AggregateStream(
+            source: GivenDocuments(Pipeline.documents(standingFor: count)), pipeline: pipeline,
+            joined: joinedCollections)
     }
 
     /// The plan for the leading `$match` and `$sort` of a pipeline, and what of the pipeline is left to run over it.
@@ -170,21 +170,32 @@ extension Query {
             let nothing = PlanChoice(winner: Plan(access: .nothing, providesSort: true))
             return (
                 QueryStream(
-                    view: makeView(), collection: collection, filter: .all, choice: nothing, shown: nil,
+                    view: makeView(), collection: collection, needs: QueryNeeds(shown: nil, filter: .all, sort: nil),
+                    choice: nothing,
                     options: options), pipeline
             )
         }
         let view = makeView()
         let needs = QueryNeeds(
             shown: leading.afterMatch.neededPaths, filter: leading.filter, sort: nil,
+            representative: leading.afterMatch.representative, collation: context.collation,
             ignoresOrder: leading.afterMatch.ignoresInputOrder)
-        let choice = try Planner(collection: collection, view: view, collation: context.collation)
-            .choose(leading.filter, sort: leading.sort, limit: leading.limit, hint: arguments.hint, needs: needs)
+        let parts = parts(seenAs: view)
+        let choice = try Planner(
+            collection: collection, view: view, collation: context.collation, groupCount: max(1, parts.count)
+        )
+        .choose(leading.filter, sort: leading.sort, limit: leading.limit, hint: arguments.hint, needs: needs)
         var rest = leading.sort != nil && choice.winner.providesSort ? leading.afterSort : leading.afterMatch
         if countsEqual, let counting = try rest.countingEqual() { rest = counting }
+        // A router names one for the sort with which the group's part of the pipeline begins.
+        let isSorted = leading.sort != nil && choice.winner.providesSort
+        let ofRouter = isSorted ? AggregateBody(body).representative.flatMap(Representative.init) : nil
+        let left = QueryNeeds(
+            shown: rest.neededPaths, filter: leading.filter, sort: nil,
+            representative: ofRouter ?? rest.representative, collation: context.collation)
         let source = QueryStream(
-            view: view, collection: collection, filter: leading.filter, choice: choice, shown: rest.neededPaths,
-            options: options, parts: parts(seenAs: view), sort: leading.sort)
+            view: view, collection: collection, needs: left, choice: choice,
+            options: options, parts: parts, sort: leading.sort)
         if leading.limit == nil { source.source.expectAll(inAnyOrder: rest.ignoresInputOrder) }
         return (source, rest)
     }

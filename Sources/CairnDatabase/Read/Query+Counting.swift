@@ -7,9 +7,7 @@ extension Query {
     // MARK: - count, distinct
 
     func count() throws -> GroupReply {
-        var arguments = try FindArguments(request.body)
-        arguments.sort = nil
-        arguments.projection = nil
+        let arguments = try FindArguments(summarizing: request.body)
         let n: Int
         if arguments.meansEverything {
             let (totals, isCounted) = try countRecords()
@@ -82,20 +80,12 @@ extension Query {
         guard let key = try FindBody(request.body).distinctKey else {
             throw QueryError(.typeMismatch, "distinct needs a key, which is a string")
         }
-        var arguments = try FindArguments(request.body)
-        arguments.sort = nil
-        arguments.projection = nil
-        arguments.shown = [key]
-        arguments.isDistinct = true
+        let arguments = try FindArguments(summarizing: request.body, distinctKey: key)
         var values = try Distinct(path: key, collation: arguments.collation(in: collection))
         let stream = try QueryStream(
             view: makeView(), collection: collection, arguments: arguments, context: queryContext(), options: options)
         noteUse(of: stream.plan)
-        if var scan = DistinctScan(of: stream, arguments) {
-            try scan.collect(into: &values)
-        } else {
-            while let document = try stream.next() { try values.add(document) }
-        }
+        while let document = try stream.next() { try values.add(document) }
         return GroupReply(DistinctReply(values: values.values))
     }
 

@@ -119,8 +119,8 @@ extension Query {
         }
         let cursor = try explanation(explained, source, counts, verbosity) { plan, view in
             QueryStream(
-                view: view, collection: collection, filter: source.filter, choice: PlanChoice(winner: plan),
-                shown: source.needs.shown, options: options)
+                view: view, collection: collection, needs: source.needs, choice: PlanChoice(winner: plan),
+                options: options)
         }
         if stages.isEmpty { return cursor }
         var first: Document = ["$cursor": .document(cursor.removing("explainVersion"))]

@@ -24,7 +24,9 @@ struct JoinedCollections: Sendable {
                 .illegalOperation, "this part of a pipeline cannot read the collection '\(request.collection)'")
         }
         if request.takesPieces { return try answerPiece(of: collection, request, hasLimit: hasLimit) }
+        let takesScan = request.keyField.map { !collection.descriptor.hasIndex(on: $0) } ?? false
         guard let equality = request.equality else {
+            request.wasScan = takesScan
             let found = try documents(of: collection, request, request.pipeline, hasLimit: hasLimit)
             return request.fulfil(found ?? [], isComplete: found != nil)
         }
@@ -33,6 +35,7 @@ struct JoinedCollections: Sendable {
         let cache = query.options.joinCache
         let (known, missing) = cache.find(equality.values, on: side, in: engines, at: query.seen)
         guard !missing.isEmpty else { return request.fulfil(known, isComplete: true) }
+        request.wasScan = takesScan
         let found = try documents(
             of: collection, request, ForeignEquality.pipeline(equality.field, in: missing), hasLimit: hasLimit)
         guard let found else { return request.fulfil([], isComplete: false) }

@@ -95,7 +95,8 @@ extension Query {
         func makeStream(_ shown: [String]?) throws -> QueryStream {
             let filter = try filter.forPartOfScan(context: filterContext)
             return QueryStream(
-                view: query.makeView(), collection: query.collection, filter: filter, choice: choice, shown: shown,
+                view: query.makeView(), collection: query.collection,
+                needs: QueryNeeds(shown: shown, filter: filter, sort: nil), choice: choice,
                 options: query.options, stretch: stretch)
         }
     }

@@ -72,10 +72,9 @@ struct FindArguments {
     private var collation: Collation?
     private var hasCollation = false
 
-    /// The paths that are looked at of what is found, where the projection does not say, and whether only the different values
-    /// there count.
-    var shown: [String]?
-    var isDistinct = false
+    /// The paths that are looked at of what is found, where the projection does not say. Then no order counts.
+    private(set) var shown: [String]?
+    private(set) var representative: Representative?
 
     /// How many documents are looked for at most, those that are skipped included; nil for all.
     var wanted: Int? {
@@ -107,6 +106,12 @@ struct FindArguments {
         if let given = asked.collation { (collation, hasCollation) = (try Collation.parse(given), true) }
     }
 
+    /// Those of `count`, or with a key those of `distinct`.
+    init(summarizing body: Document, distinctKey: String? = nil) throws {
+        try self.init(body)
+        (sort, projection, shown) = (nil, nil, distinctKey.map { [$0] } ?? [])
+        representative = distinctKey.flatMap { Representative(.anyWithValue, by: $0) }
+    }
 }
 
 /// The documents that match a filter, sorted, skipped, limited and projected.
@@ -173,34 +178,36 @@ final class QueryStream: DocumentStream {
         memory = context.memory
         needs = QueryNeeds(
             shown: returnsKey || showsRecordID ? nil : projection?.includedPaths ?? arguments.shown, filter: filter,
-            sort: sort, isDistinct: arguments.isDistinct)
+            sort: sort, representative: arguments.representative, collation: context.collation,
+            ignoresOrder: arguments.shown != nil)
         choice =
             try plan.map { PlanChoice(winner: $0) }
-            ?? Planner(collection: collection, view: view, collation: context.collation).choose(
+            ?? Planner(
+                collection: collection, view: view, collation: context.collation, groupCount: max(1, parts.count)
+            ).choose(
                 filter, sort: sort, limit: arguments.wanted, hint: hint, window: hasWindow ? arguments.window : nil,
                 needs: needs)
         matchesAnyway = filter.isAlwaysTrue || choice.winner.isExact
         source = RecordSource(
             view: view, collection: collection, access: choice.winner.access,
-            covering: needs.covering(by: choice.winner), parts: parts,
+            covering: needs.covering(by: choice.winner), runs: needs.runs(by: choice.winner), parts: parts,
             sortedFields: choice.winner.sortedFields(by: sort))
         if let remaining, matchesAnyway, sort == nil || choice.winner.providesSort {
-            source.expect(min(remaining, .max - skip) + skip)
+            source.expect(skipsEntries ? remaining : min(remaining, .max - skip) + skip)
         }
     }
 
     /// All documents that match, as a plan that was made elsewhere brings them.
     ///
     /// - Parameters:
-    ///   - shown: the paths that are looked at of them; nil for whole documents.
     ///   - order: what the plan was asked to sort by.
     ///   - stretch: see ``RecordSource``.
     init(
-        view: ReadView, collection: CollectionState, filter: Filter, choice: PlanChoice, shown: [String]?,
+        view: ReadView, collection: CollectionState, needs: QueryNeeds, choice: PlanChoice,
         options: GroupDatabaseOptions, parts: [CollectionPart] = [], sort order: SortSpecification? = nil,
         stretch: KeyRange? = nil
     ) {
-        self.filter = filter
+        (self.needs, filter) = (needs, needs.filter)
         self.choice = choice
         sort = nil
         projection = nil
@@ -214,10 +221,9 @@ final class QueryStream: DocumentStream {
         spill = nil
         memory = nil
         matchesAnyway = filter.isAlwaysTrue || choice.winner.isExact
-        needs = QueryNeeds(shown: shown, filter: filter, sort: nil)
         source = RecordSource(
             view: view, collection: collection, access: choice.winner.access,
-            covering: needs.covering(by: choice.winner), parts: parts,
+            covering: needs.covering(by: choice.winner), runs: needs.runs(by: choice.winner), parts: parts,
             sortedFields: choice.winner.sortedFields(by: order), stretch: stretch)
     }
 
@@ -229,6 +235,7 @@ final class QueryStream: DocumentStream {
 
     func next() throws -> Document? {
         guard remaining != 0 else { return nil }
+        if skip > 0, skipsEntries { matched += try source.countEntries(most: exchange(&skip, with: 0)) }
         while let document = try nextInOrder() {
             if skip > 0 {
                 skip -= 1
@@ -265,20 +272,20 @@ final class QueryStream: DocumentStream {
         try sortedElsewhere?.rest(in: store)
     }
 
-    /// Whether ``count()`` looks at index entries only.
-    var countsByKeys: Bool { plan.isExact }
+    /// Whether each document that the plan's index leads to is one of the result.
+    private var countsByKeys: Bool { if case .index = plan.access { matchesAnyway } else { false } }
 
-    /// How many documents there are, from where it stands to the end.
+    /// Whether the documents that are skipped need not be looked up.
+    private var skipsEntries: Bool { countsByKeys && !sorts && source.parts.isEmpty }
+
+    /// How many documents there are. To be asked instead of any of them.
     func count() throws -> Int {
-        var n = 0
         guard countsByKeys else {
-            while try next() != nil { n += 1 }
-            return n
+            while try next() != nil {}
+            return returned
         }
-        while try source.nextKey() { n += 1 }
-        matched = n
-        n = max(0, n - skip)
-        returned += remaining.map { min(n, $0) } ?? n
+        matched = try source.countEntries(most: wanted ?? .max)
+        returned = max(0, matched - skip)
         return returned
     }
 

@@ -64,11 +64,12 @@ final class RecordSource {
 
     /// - Parameters:
     ///   - covering: nil when whole documents are wanted.
+    ///   - runs: nil when every entry of an index is wanted.
     ///   - parts: what each group has of the collection, when it is read in several; see ``MergedSources``.
     ///   - stretch: the records that are read where the access is to all, and not to those of a capped collection; nil for all.
     init(
         view: ReadView, collection: CollectionState, access: Access, covering: Covering? = nil,
-        parts: [CollectionPart] = [], sortedFields: Int = 0, stretch: KeyRange? = nil
+        runs: SkipScan.Runs? = nil, parts: [CollectionPart] = [], sortedFields: Int = 0, stretch: KeyRange? = nil
     ) {
         self.stretch = stretch
         self.view = view
@@ -81,10 +82,11 @@ final class RecordSource {
             // Each branch is merged for itself.
             case .union(let union): .union(union)
             case _ where !parts.isEmpty:
-                .merged(MergedSources(parts, access: access, covering: covering, sortedFields: sortedFields))
+                .merged(
+                    MergedSources(parts, access: access, covering: covering, runs: runs, sortedFields: sortedFields))
             case .records(let keys): .records(keys)
             case .index(let index, let bounds, let descending):
-                .index(IndexWalk(index, bounds, descending: descending, covering: covering))
+                .index(IndexWalk(index, bounds, descending: descending, covering: covering, runs: runs))
             case .collection(let descending): .collection(descending: descending)
             case .tail(let sequence): .tail(after: sequence)
             }
@@ -211,6 +213,7 @@ final class RecordSource {
     func liftLimit() {
         view.limit?.lift()
         openCursor?.allowDisk()
+        if case .index(let walk) = way { walk.skipScan?.allowDisk() }
         branch?.liftLimit()
         if case .merged(let sources) = way { sources.liftLimit() }
     }
@@ -369,7 +372,7 @@ final class RecordSource {
                 while ahead.count < count, try nextOwnEntry(way) {
                     if way.mayRepeat {
                         if !seen.insert(Array(ahead.last)).inserted { ahead.removeLast() }
-                    } else if ownsEverything, way.bounds.ranges.count == 1 {
+                    } else if ownsEverything, way.bounds.ranges.count == 1, way.skipScan == nil {
                         try takeRun(way, upTo: count)
                     }
                 }
@@ -430,15 +433,34 @@ final class RecordSource {
 
     // MARK: - Entries by themselves
 
-    /// Moves to the next entry of the index, without a look at its document; false when there is none.
+    /// Passes the first documents that an index leads to, `most` at most, without a look at them. Those of several
+    /// groups are passed in no order.
     ///
-    /// - Precondition: it goes by an index that has one entry a document.
-    func nextKey() throws -> Bool {
-        guard case .index(let way) = way, !way.mayRepeat else { preconditionFailure("there is not one key a document") }
-        if way.index.isClustered { return try nextOwnKey(way) }
-        ahead.removeAll()
-        defer { keysExamined = keysRead }
-        return try nextOwnEntry(way)
+    /// - Returns: how many there were.
+    func countEntries(most: Int) throws -> Int {
+        if case .merged(let sources) = way {
+            defer { keysExamined = sources.keysExamined }
+            return try sources.countEntries(most: most)
+        }
+        guard case .index(let way) = way else { preconditionFailure("no index leads to the documents") }
+        var count = 0
+        if way.index.isClustered {
+            while count < most, try nextOwnKey(way) { count += 1 }
+        } else if ownsEverything, !way.mayRepeat {
+            let limit = view.limit
+            while count < most, try way.next(in: view) != nil {
+                count += 1
+                try limit?.count()
+            }
+            keysRead += count
+        } else {
+            while count < most, try takeEntry() {
+                count += 1
+                ahead.removeAll()
+            }
+        }
+        keysExamined = keysRead
+        return count
     }
 
     /// Moves to the next document of a clustered collection; false when there is none.
@@ -458,7 +480,10 @@ final class RecordSource {
             keysRead += 1
             try view.limit?.count()
             try way.take(entryAt: cursor, into: &ahead, keysExamined: keysRead)
-            if isOwned(ahead.last) { return true }
+            if isOwned(ahead.last) {
+                way.skipScan?.accept()
+                return true
+            }
             ahead.removeLast()
         }
         return false

@@ -71,7 +71,8 @@ package struct AggregateBody: OperationBody {
     /// - Parameter isRanked: see ``FindBody/isRanked``.
     package init(
         stages: [Document], batchSize: Int64? = nil, hint: Value? = nil, variables: Document? = nil,
-        collation: Document? = nil, allowsDiskUse: Bool = true, isAnswer: Bool = false, isRanked: Bool = false
+        collation: Document? = nil, allowsDiskUse: Bool = true, isAnswer: Bool = false, isRanked: Bool = false,
+        representative: Document? = nil
     ) {
         var builder = DocumentBuilder()
         builder.append("pipeline", Value(listing: stages))
@@ -82,6 +83,7 @@ package struct AggregateBody: OperationBody {
         if !allowsDiskUse { builder.append("allowDiskUse", false) }
         if isAnswer { builder.append("isAnswer", true) }
         if isRanked { builder.append("ranked", true) }
+        if let representative { builder.append("representative", representative) }
         document = builder.finish()
     }
 
@@ -102,6 +104,8 @@ package struct AggregateBody: OperationBody {
     package var hasHint: Bool { document["hint"] != nil }
     package var isRanked: Bool { document["ranked"]?.isTruthy == true }
     package var isAnswer: Bool { document["isAnswer"]?.isTruthy == true }
+    /// Which of the sorted results the router will look at. A group may send the others too.
+    package var representative: Document? { document["representative"]?.asDocument }
 }
 
 /// How many documents of a group match.

@@ -116,6 +116,12 @@ public struct CollectionDescriptor: Hashable, Sendable {
         cappedLimits == nil && options["collation"] == nil && !indexes.contains(where: \.needsOneGroup)
     }
 
+    /// Whether an index that queries may use begins with that field, and has all documents with a value there.
+    public func hasIndex(on path: String) -> Bool {
+        path == "_id"
+            || indexes.contains { $0.key.first?.name.string == path && !$0.isHidden && $0.partialFilter == nil }
+    }
+
     /// Whether it is whole in one group, and only for as long as it is small.
     package var isOutgrowable: Bool {
         placement == .spread && canBeSpread && groups.count == 1 && groups != [Chunk.nobody]

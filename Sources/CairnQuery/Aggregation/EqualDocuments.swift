@@ -193,17 +193,23 @@ extension Pipeline {
         return Pipeline(steps: steps, context: context)
     }
 
-    /// The pipeline for who knows how many documents there are, and the one document that it takes for all of them.
+    /// The pipeline for who knows how many documents there are, and feeds it ``documents(standingFor:)``.
     ///
-    /// - Returns: nil unless it begins with a `$group` that looks at none of them.
-    public func takingAll(_ count: Int64) -> (pipeline: Pipeline, document: Document)? {
+    /// Nil unless it begins with a `$group` that looks at none of them.
+    public var takingCount: Pipeline? {
         guard case .group(var group)? = steps.first?.stage, group.role == .whole || group.role == .partial,
-            group.isOrderless, neededPaths?.isEmpty == true, let count = Int32(exactly: count)
+            group.isOrderless, neededPaths?.isEmpty == true
         else { return nil }
         group.takesCounted = true
         var steps = steps
         steps[0] = Step(source: steps[0].source, stage: .group(group))
-        return (Pipeline(steps: steps, context: context), Document([(EqualDocuments.countField.string, .int32(count))]))
+        return Pipeline(steps: steps, context: context)
+    }
+
+    public static func documents(standingFor count: Int) -> [Document] {
+        stride(from: count, to: 0, by: -Int(Int32.max)).map {
+            Document([(EqualDocuments.countField.string, .int32(Int32(clamping: $0)))])
+        }
     }
 
     /// A pipeline from a `$lookup` on as two: what makes less of the documents that are joined, and what is left to do with them.

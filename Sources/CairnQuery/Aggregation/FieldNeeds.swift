@@ -78,17 +78,22 @@ struct FieldNeeds {
         case .lookup(let lookup):
             if let fields = lookup.fields { need(fields.local.string) }
             for (_, value) in lookup.variables where !need(value.node) { return .needsEverything }
-            if lookup.output.components.count == 1 {
-                given.append(lookup.output.head)
-            } else {
-                need(lookup.output.head.string)
-            }
+            give(lookup.output)
             return .passesOthers
+        case .graphLookup(let search):
+            guard need(search.startWith.node) else { return .needsEverything }
+            give(search.output)
+            return .passesOthers
+        case .windowFields(let window): return need(window) ? .passesOthers : .needsEverything
         case .group(let group):
-            guard group.role == .whole || group.role == .partial, need(group.id.node) else { return .needsEverything }
-            for accumulator in group.accumulators {
-                guard need(accumulator.input.node) else { return .needsEverything }
-                for path in accumulator.orderPaths { need(path) }
+            let takesDocuments = group.role == .whole || group.role == .partial
+            return takesDocuments && need(group.id, group.accumulators) ? .makesAnew : .needsEverything
+        case .bucketAuto(let buckets):
+            return need(buckets.groupBy, buckets.accumulators) ? .makesAnew : .needsEverything
+        case .facet(let facets):
+            for facet in facets {
+                guard let needs = Self.of(facet.pipeline.steps) else { return .needsEverything }
+                for path in needs.paths.sorted() { need(path) }
             }
             return .makesAnew
         case .transform(.replaceRoot(let expression, _)):
@@ -97,6 +102,26 @@ struct FieldNeeds {
         case .transform(.project(let projection)): return projection.tree.map { take($0) } ?? .passesOthers
         default: return .needsEverything
         }
+    }
+
+    private mutating func give(_ output: FieldPath) {
+        if output.components.count == 1 { given.append(output.head) } else { need(output.head.string) }
+    }
+
+    private mutating func need(_ key: ExpressionProgram, _ accumulators: [AccumulatorSpecification]) -> Bool {
+        for path in accumulators.flatMap(\.orderPaths) { need(path) }
+        return need(key.node) && accumulators.allSatisfy { need($0.input.node) }
+    }
+
+    private mutating func need(_ window: WindowFieldsSpecification) -> Bool {
+        for field in window.order?.fields ?? [] { need(field.path) }
+        for output in window.outputs {
+            need(output.path.head.string)
+            guard case .accumulate(let accumulator, _) = output.function else { continue }
+            for path in accumulator.orderPaths { need(path) }
+        }
+        let expressions = [window.partitionBy] + window.outputs.map(\.function.input)
+        return expressions.allSatisfy { $0.map { need($0.node) } ?? true }
     }
 
     private mutating func take(_ tree: ProjectionTree) -> Verdict {

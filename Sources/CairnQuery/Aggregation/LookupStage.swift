@@ -18,6 +18,11 @@ struct LookupSpecification: Sendable {
     /// A parse of the rest, to know what it needs.
     let inner: Pipeline?
 
+    /// The fields by which the matches of some documents can be asked for; nil where the common part is needed whole.
+    var key: (local: FieldPath, foreign: FieldPath)? {
+        collection != nil && common.allSatisfy { $0.first?.name == "$match" } ? fields ?? implied : nil
+    }
+
     var foreignCollections: Set<String> {
         (inner?.foreignCollections ?? []).union(collection.map { [$0] } ?? [])
     }
@@ -25,8 +30,9 @@ struct LookupSpecification: Sendable {
 
 /// `$lookup`: a join with another collection.
 ///
-/// With an equality of fields it asks for the matches of a batch of documents at once and joins them by hash. With a
-/// sub-pipeline it reads the part that is the same for all documents once, and runs the rest of the pipeline over that.
+/// With an equality of fields it asks for the matches of a batch of documents at once: a batched index nested loop. Where
+/// no index answers that, it reads the other side once for a hash join, as it does without an equality. A sub-pipeline
+/// runs over each document's matches.
 ///
 /// Only what belongs to one document has to fit into memory. Where the matches of several are too much it asks for
 /// those of fewer, and where the common part is, for each document's own. A `$unwind` behind it takes matches as they
@@ -62,6 +68,12 @@ final class LookupRunner: StageRunner {
     private var isByValue = false
     /// Whether the common part is too much to have at hand, so that each document asks for its own.
     private var asksForEach = false
+    /// Whether the foreign side is asked for each batch, rather than once.
+    private var asksByBatch: Bool
+    /// Whether a batch's matches took a scan, and whether the whole side has proved too large for a hash join.
+    private var (batchesTakeScans, isWholeTooLarge) = (false, false)
+    /// The correlated part, where no variable makes it differ between documents.
+    private var parsed: Pipeline?
     /// The sub-pipeline that runs for the current document.
     private var executor: PipelineExecutor?
     private var executorKey: [Value] = []
@@ -95,6 +107,7 @@ final class LookupRunner: StageRunner {
         self.specification = specification
         self.upstream = upstream
         self.context = context
+        asksByBatch = specification.key != nil
         share = MemoryShare(context.memory)
     }
 
@@ -108,9 +121,6 @@ final class LookupRunner: StageRunner {
         self.unwind = unwind
         return true
     }
-
-    /// Whether the foreign side is asked for each batch, rather than once.
-    private var asksByBatch: Bool { specification.fields != nil && specification.inner == nil }
 
     override func poll() throws(QueryError) -> PipelinePoll {
         if laidDownBatch != nil || laidDownForeign != nil { try wake() }
@@ -214,6 +224,10 @@ final class LookupRunner: StageRunner {
         }
         while true {
             if request == nil {
+                if asksByBatch, batchesTakeScans, !isWholeTooLarge {
+                    forgetForeign()
+                    asksByBatch = false
+                }
                 guard let made = try makeRequest(to: collection) else {
                     fetchedEnd = position + width
                     return nil
@@ -222,6 +236,7 @@ final class LookupRunner: StageRunner {
             }
             guard let request, let documents = request.result else { return .needsForeign(self.request!) }
             self.request = nil
+            batchesTakeScans = batchesTakeScans || request.wasScan
             if request.isComplete, try take(documents) {
                 fetchedEnd = asksByBatch ? position + width : .max
                 width = min(width * 2, Self.batchMax)
@@ -229,6 +244,10 @@ final class LookupRunner: StageRunner {
             }
             // It was too much.
             forgetForeign()
+            if !asksByBatch, specification.key != nil {
+                (asksByBatch, isWholeTooLarge) = (true, true)
+                continue
+            }
             let count = min(width, batch.count - position)
             if !asksByBatch || count == 1 {
                 asksForEach = true
@@ -244,20 +263,25 @@ final class LookupRunner: StageRunner {
         var pipeline: [Document] = []
         var equality: ForeignEquality?
         var isAlone = false
-        if asksByBatch, let fields = specification.fields {
+        if asksByBatch, let fields = specification.key {
             let documents = batch[position..<min(position + width, batch.count)]
             let values = try unaskedValues(fields.local, of: documents)
             if values.isEmpty { return nil }
             isAlone = documents.count == 1
-            pipeline = ForeignEquality.pipeline(fields.foreign.string, in: values)
+            // A join finds null at a position of an array of documents, as MongoDB's scans do. Filters and indexes do not.
+            if !values.contains(.null) || fields.foreign.components.dropFirst().allSatisfy({ $0.index == nil }) {
+                pipeline = ForeignEquality.pipeline(fields.foreign.string, in: values)
+            }
             if specification.common.isEmpty, !hasLocalArrays, context.collation == nil {
                 equality = ForeignEquality(fields.foreign, values)
                 isByValue = isByValue || equality != nil
             }
         }
-        return ForeignRequest(
+        let request = ForeignRequest(
             collection: collection, pipeline: pipeline + specification.common, equality: equality, context: context,
             bytesMax: asksByBatch && !isAlone ? Self.sharedBytesMax : context.memoryBytesMax)
+        if asksByBatch { request.keyField = specification.key?.foreign.string }
+        return request
     }
 
     /// Takes in an answer.
@@ -314,7 +338,7 @@ final class LookupRunner: StageRunner {
             }
         }
         for document in documents {
-            if let value = Self.onlyLocalValue(path, in: document) {
+            if let value = try onlyLocalValue(path, in: document) {
                 take(value)
             } else {
                 hasLocalArrays = true
@@ -322,8 +346,7 @@ final class LookupRunner: StageRunner {
                     forgetForeign()
                     return try unaskedValues(path, of: documents)
                 }
-                try WorkMeter.pass(keysAt: path, in: document)
-                Self.localValues(path, in: document).sorted().forEach(take)
+                try localValues(path, in: document).forEach(take)
             }
         }
         return unasked
@@ -352,25 +375,19 @@ final class LookupRunner: StageRunner {
         var matches = foreign
         var matchKey: [Value] = []
         if let fields = specification.fields ?? specification.implied {
-            if specification.inner == nil, let value = Self.onlyLocalValue(fields.local, in: document) {
+            if specification.inner == nil, let value = try onlyLocalValue(fields.local, in: document) {
                 let known = places[key(value)] ?? []
                 try WorkMeter.count(known.count * 2 + 2)
                 return .found(known.map { foreign[$0] })
             }
             var indices: Set<Int> = []
-            try WorkMeter.pass(keysAt: fields.local, in: document)
-            var values = Self.localValues(fields.local, in: document)
-            // An expression compares arrays as wholes.
-            if specification.fields == nil, case .array(let array)? = try fields.local.value(in: document) {
-                values.insert(.array(array))
-            }
-            for value in values {
+            matchKey = try localValues(fields.local, in: document)
+            for value in matchKey {
                 let known = places[key(value)] ?? []
                 try WorkMeter.count(known.count * 2 + 2)
                 indices.formUnion(known)
             }
             matches = indices.sorted().map { foreign[$0] }
-            matchKey = values.sorted()
         }
         return specification.inner == nil ? .found(matches) : try answers(to: document, over: matches, matchKey)
     }
@@ -382,9 +399,8 @@ final class LookupRunner: StageRunner {
             request = pending
         } else {
             var pipeline: [Document] = []
-            if let fields = specification.fields {
-                try WorkMeter.pass(keysAt: fields.local, in: document)
-                let values = Self.localValues(fields.local, in: document).sorted()
+            if let fields = specification.key {
+                let values = try localValues(fields.local, in: document)
                 pipeline = ForeignEquality.pipeline(fields.foreign.string, in: values)
             }
             var inner = context
@@ -436,15 +452,7 @@ final class LookupRunner: StageRunner {
         let key = [Value.binary(Binary(BSONArray(values.map(\.value)).document.bytes))] + matchKey
         if let answer = answers[key] { return .found(answer) }
         if executor == nil {
-            var inner = context
-            inner.bindLocally(values)
-            var stages = specification.correlated
-            // The documents of `$documents` are the foreign side, so the equality comes behind it.
-            if let fields = specification.fields, stages.first?.first?.name == "$documents" {
-                stages.insert(contentsOf: ForeignEquality.pipeline(fields.foreign.string, in: matchKey), at: 1)
-            }
-            let pipeline = try Pipeline(parsing: stages, context: inner)
-            let executor = pipeline.makeExecutor()
+            let executor = try correlatedPipeline(values, matchKey).makeExecutor()
             executor.feed(matches)
             executor.finishInput()
             self.executor = executor
@@ -461,6 +469,7 @@ final class LookupRunner: StageRunner {
                 self.executor = nil
                 forgetForeign()
                 asksForEach = true
+                if asksByBatch { fetchedEnd = position + 1 }
                 return try ownMatches(of: document)
             case .finished: break collecting
             case let waiting: return .waits(waiting)
@@ -473,6 +482,23 @@ final class LookupRunner: StageRunner {
         }
         defer { collected = [] }
         return .found(collected)
+    }
+
+    private func correlatedPipeline(
+        _ variables: [(name: String, value: Value)], _ matchKey: [Value]
+    ) throws(QueryError) -> Pipeline {
+        if let parsed { return parsed }
+        var inner = context
+        inner.bindLocally(variables)
+        var stages = specification.correlated
+        // The documents of `$documents` are the foreign side, so the equality comes behind it.
+        if let fields = specification.fields, stages.first?.first?.name == "$documents" {
+            stages.insert(contentsOf: ForeignEquality.pipeline(fields.foreign.string, in: matchKey), at: 1)
+            return try Pipeline(parsing: stages, context: inner)
+        }
+        let pipeline = try Pipeline(parsing: stages, context: inner)
+        if variables.isEmpty { parsed = pipeline }
+        return pipeline
     }
 
     /// - Returns: false when a document that lists all matches would be too large.
@@ -568,18 +594,22 @@ final class LookupRunner: StageRunner {
     private func key(_ value: Value) -> Value { context.collation?.folded(value) ?? value }
 
     /// The value that a local document asks for, when it asks for one.
-    private static func onlyLocalValue(_ path: FieldPath, in document: Document) -> Value? {
-        switch path.plainValue(in: document) {
+    private func onlyLocalValue(_ path: FieldPath, in document: Document) throws(QueryError) -> Value? {
+        // An expression compares arrays as wholes.
+        guard specification.fields != nil else { return Self.normalized(try path.value(in: document) ?? .null) }
+        return switch path.plainValue(in: document) {
         case .array: nil
         case .missing: .null
-        case .value(let value, _): normalized(value)
+        case .value(let value, _): Self.normalized(value)
         }
     }
 
-    /// The values that a local document asks for: null when there are none.
-    private static func localValues(_ path: FieldPath, in document: Document) -> Set<Value> {
+    /// The values that a local document asks for, in order: null when there are none.
+    private func localValues(_ path: FieldPath, in document: Document) throws(QueryError) -> [Value] {
+        try WorkMeter.pass(keysAt: path, in: document)
+        if let only = try onlyLocalValue(path, in: document) { return [only] }
         let values = path.allValues(in: document)
-        return values.isEmpty ? [.null] : Set(values.map(normalized))
+        return values.isEmpty ? [.null] : Set(values.map(Self.normalized)).sorted()
     }
 
     private static func normalized(_ value: Value) -> Value { value.isNullish ? .null : value }

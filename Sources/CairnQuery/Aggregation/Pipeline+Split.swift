@@ -16,13 +16,15 @@ extension Pipeline {
         public let sorted: (by: SortSpecification, merge: [Document])?
         /// False where each shard's results are made of several documents, and so have no place among the others'.
         public var keepsDocuments = true
+        /// Set where the merge looks at no more of a shard's sorted results than these.
+        public var representative: Representative?
     }
 
-    /// Whether all that it needs of other collections is what plain `$lookup`s look for: documents with the value of a field.
+    /// Whether all that it needs of other collections is what `$lookup`s by a key look for.
     public var joinsByFieldsOnly: Bool {
         steps.allSatisfy { step in
-            if case .lookup(let lookup) = step.stage { return lookup.inner == nil && lookup.common.isEmpty }
-            return !step.stage.needsForeignDocuments
+            guard case .lookup(let lookup) = step.stage else { return !step.stage.needsForeignDocuments }
+            return lookup.key != nil && lookup.inner?.needsForeignDocuments != true
         }
     }
 
@@ -63,7 +65,9 @@ extension Pipeline {
             case .sort(let order, let limit):
                 var own = shard + [step.source]
                 if let limit { own.append(["$limit": .int64(Int64(limit))]) }
-                return Split(shard: own + narrowing, merge: [step.source] + rest, sorted: (order, rest))
+                return Split(
+                    shard: own + narrowing, merge: [step.source] + rest, sorted: (order, rest),
+                    representative: steps.dropFirst(index + 1).first?.stage.representative)
             case .group(let group) where !keepsOrder || !group.accumulators.contains(where: \.dependsOnOrder):
                 return Split(
                     shard: shard + [["$_internalGroupPartial": .document(group.source)]],

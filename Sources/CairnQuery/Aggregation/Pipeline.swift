@@ -215,6 +215,8 @@ public struct Pipeline: Sendable {
         case .unwind(let unwind):
             let changed = [unwind.path.head, unwind.indexPath?.head]
             return paths.allSatisfy { !changed.contains($0.head) }
+        case .lookup(let lookup): return paths.allSatisfy { $0.head != lookup.output.head }
+        case .graphLookup(let search): return paths.allSatisfy { $0.head != search.output.head }
         default: return false
         }
     }

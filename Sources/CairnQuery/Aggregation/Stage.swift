@@ -55,6 +55,14 @@ indirect enum Stage: Sendable {
         }
     }
 
+    /// Whether its work grows with the fields that its documents carry along.
+    var copiesDocuments: Bool {
+        switch self {
+        case .sort(_, limit: nil), .windowFields, .bucketAuto, .unwind: true
+        default: false
+        }
+    }
+
     func makeRunner(upstream: StageRunner, context: QueryContext, index: Int) -> StageRunner {
         switch self {
         case .match(let filter): MatchRunner(filter, upstream)
@@ -107,10 +115,13 @@ public struct ForeignEquality {
         func match(_ name: String, _ operand: Value) -> Value {
             .document(Document().appending(field, .document(Document().appending(name, operand))))
         }
-        // In a list, a regular expression is a pattern.
-        let expressions = values.filter { $0.type == .regex }
+        // In a list, a regular expression is a pattern, and a document may be taken for an operator.
+        func isSpecial(_ value: Value) -> Bool {
+            value.type == .regex || value.asDocument?.first?.name.hasPrefix("$") == true
+        }
+        let expressions = values.filter(isSpecial)
         guard !expressions.isEmpty else { return [["$match": match("$in", .array(BSONArray(values)))]] }
-        let others = values.filter { $0.type != .regex }
+        let others = values.filter { !isSpecial($0) }
         let conditions = [match("$in", .array(BSONArray(others)))] + expressions.map { match("$eq", $0) }
         return [["$match": ["$or": .array(BSONArray(conditions))]]]
     }
@@ -142,6 +153,10 @@ public final class ForeignRequest {
     /// What an answer may come to that is given at once. Where there is more the stage can do with less, or knows what
     /// to say.
     public let bytesMax: Int
+    /// The field whose values the pipeline begins by looking for, where the stage could do with all documents instead.
+    public internal(set) var keyField: String?
+    /// Set with the answer, when no index has led to those values.
+    public var wasScan = false
     /// Where the next piece of the answer comes from, for who gives it.
     public var source: AnyObject?
     private(set) var result: [Document]?
@@ -229,8 +244,13 @@ public final class PipelineExecutor {
         memory = pipeline.context.memory
         remains = pipeline.remains
         var runner: StageRunner = input
+        let firstCopying = pipeline.steps.firstIndex(where: \.stage.copiesDocuments)
         for (index, step) in pipeline.steps.enumerated() {
             if case .unwind(let unwind) = step.stage, (runner as? LookupRunner)?.absorb(unwind) == true { continue }
+            if index == firstCopying, let needs = FieldNeeds.of(pipeline.steps[index...]) {
+                // Sorts break ties by `_id`.
+                runner = NarrowingRunner(to: needs.names + ["_id"], runner)
+            }
             runner = step.stage.makeRunner(upstream: runner, context: pipeline.context, index: index)
             runners.append(WeakRunner(runner: runner))
             if index == rankedPlace, let sort = runner as? SortRunner {

@@ -45,6 +45,24 @@ final class TransformRunner: StageRunner {
     }
 }
 
+/// Leaves of each document the fields that later stages look at (projection pushdown).
+final class NarrowingRunner: StageRunner {
+    private let names: [BSONString]
+    private let upstream: StageRunner
+
+    init(to names: [BSONString], _ upstream: StageRunner) {
+        self.names = names
+        self.upstream = upstream
+    }
+
+    override func poll() throws(QueryError) -> PipelinePoll {
+        let polled = try upstream.poll()
+        guard case .document(let document) = polled else { return polled }
+        try WorkMeter.pass(1 + (document.byteCount * names.count) >> 8)
+        return .document(document.keeping(names))
+    }
+}
+
 final class LimitRunner: StageRunner {
     private var left: Int
     private let upstream: StageRunner

@@ -139,6 +139,13 @@ extension Filter {
         return collect(node) ? paths : nil
     }
 
+    /// Whether it is one condition, on a path without positions. Then any one key of a document with arrays decides,
+    /// where two conditions could hold of two elements.
+    public var isOneConditionOnElements: Bool {
+        let conjuncts = conjuncts
+        return conjuncts.count == 1 && conjuncts[0].path.components.allSatisfy { $0.index == nil }
+    }
+
     private static func isDecidedByKey(_ predicate: Predicate) -> Bool {
         switch predicate {
         case .equal(let value), .compare(_, let value): isKeyItself(value)

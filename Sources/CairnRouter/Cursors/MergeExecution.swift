@@ -18,6 +18,7 @@ final class MergeExecution: Sendable {
         /// How strings are compared there, if not by their bytes.
         let collation: Document?
         let takesPieces: Bool
+        var keyField: String?
 
         static func == (left: ForeignQuery, right: ForeignQuery) -> Bool { left.number == right.number }
     }
@@ -38,7 +39,7 @@ final class MergeExecution: Sendable {
         case documents([Document])
         /// There are no more.
         case end
-        case answer([Document], isComplete: Bool)
+        case answer([Document], isComplete: Bool, wasScan: Bool = false)
     }
 
     struct Step: Sendable {
@@ -145,7 +146,8 @@ final class MergeExecution: Sendable {
         case .none: break
         case .documents(let documents): state.executor.feed(documents)
         case .end: state.executor.finishInput()
-        case .answer(let documents, let isComplete):
+        case .answer(let documents, let isComplete, let wasScan):
+            state.pending?.wasScan = wasScan
             state.pending?.fulfil(documents, isComplete: isComplete)
             state.pending = nil
         }
@@ -184,7 +186,7 @@ final class MergeExecution: Sendable {
         state.pending = request
         return ForeignQuery(
             number: number, collection: request.collection, pipeline: request.pipeline, variables: request.variables,
-            collation: request.collation, takesPieces: request.takesPieces)
+            collation: request.collation, takesPieces: request.takesPieces, keyField: request.keyField)
     }
 }
 
@@ -192,7 +194,7 @@ extension MergeExecution.Input {
     fileprivate var byteCount: Int {
         switch self {
         case .none, .end: 0
-        case .documents(let documents), .answer(let documents, _): documents.byteCount
+        case .documents(let documents), .answer(let documents, _, _): documents.byteCount
         }
     }
 }

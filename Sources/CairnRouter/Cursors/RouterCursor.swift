@@ -263,7 +263,7 @@ final class RouterCursor: RouterPart {
         if let snapshot { context.transaction = snapshot }
         guard query.takesPieces else {
             let documents = try await joins.documents(for: query, depth: depth + 1, context)
-            return .answer(documents ?? [], isComplete: documents != nil)
+            return .answer(documents ?? [], isComplete: documents != nil, wasScan: joins.takesScan(query))
         }
         let cursor: RouterCursor
         if let open = foreign.first(where: { $0.number == query.number }) {

@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnProtocol
+import CairnQuery
 
 /// A pipeline and its options: a client's `aggregate`, or what the router has made of another command.
 struct AggregateArguments {
@@ -20,7 +21,10 @@ struct AggregateArguments {
     var byteCount: Int { stages.byteCount + (variables?.byteCount ?? 0) }
 
     /// The body of the request to one group.
-    func groupBody(_ stages: [Document], isWhole: Bool, isRanked: Bool = false, joining joined: [CollectionDescriptor])
+    func groupBody(
+        _ stages: [Document], isWhole: Bool, isRanked: Bool = false, representative: Representative? = nil,
+        joining joined: [CollectionDescriptor]
+    )
         -> Document
     {
         // Documents on their way into a merge are not what the client counts.
@@ -29,7 +33,8 @@ struct AggregateArguments {
             AggregateBody(
                 stages: stages, batchSize: Int64(min(size, 10_000)), hint: hint, variables: variables,
                 collation: collation,
-                allowsDiskUse: allowsDiskUse, isAnswer: isWhole && isAnswer, isRanked: isRanked
+                allowsDiskUse: allowsDiskUse, isAnswer: isWhole && isAnswer, isRanked: isRanked,
+                representative: representative?.document
             ).document)
         body.join(joined)
         return body.document

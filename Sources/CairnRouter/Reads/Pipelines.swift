@@ -145,7 +145,8 @@ final class Pipelines: CatalogClient {
         let isRanked = order?.ranksTies == true
         var read = GroupRead(operation: .aggregate, targets: targets, descriptor: descriptor) {
             arguments.groupBody(
-                isWhole ? arguments.stages : split.shard, isWhole: isWhole, isRanked: isRanked, joining: joined ?? [])
+                isWhole ? arguments.stages : split.shard, isWhole: isWhole, isRanked: isRanked,
+                representative: isWhole ? nil : split.representative, joining: joined ?? [])
         }
         read.byteCount = arguments.byteCount
         read.isJoinedByRouter = !isWhole && pipeline.needsForeignDocuments
@@ -207,6 +208,12 @@ struct JoinSource {
     /// The snapshot at which to read them; nil when the command has one.
     func snapshot(_ context: CommandContext) async throws(QueryError) -> RouterTransaction? {
         try await pipelines.snapshots.forJoins(context)
+    }
+
+    /// Whether no index is known to lead to the values that a stage has asked for, as none is of a view.
+    func takesScan(_ request: MergeExecution.ForeignQuery) -> Bool {
+        guard let field = request.keyField else { return false }
+        return pipelines.catalog.cached(Namespace(trusted: database, request.collection))?.hasIndex(on: field) != true
     }
 
     /// A cursor over what a stage needs of another collection.

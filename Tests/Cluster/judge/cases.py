@@ -270,6 +270,9 @@ class Cases(random.Random):
         """A stage, and whatever it takes for the order behind it to be defined."""
         key, path, by_id = self.choice(["$s", "$n", "$o.x", "$v"]), self.choice(PATHS), {"$sort": {"_id": 1}}
         join = {"localField": path, "foreignField": self.choice(PATHS), "pipeline": [by_id, {"$project": {"_id": 1}}]}
+        equality = {"$match": {"$expr": {"$eq": [self.choice(["$n", "$s", "$v", "$a"]), "$$key"]}}}
+        if self.random() < 0.4:
+            join = {"let": {"key": self.choice([key, "$a"])}, "pipeline": [equality, *join["pipeline"]]}
         graph = {"startWith": key, "connectFromField": self.choice("amv"), "connectToField": self.choice("anv")}
         target = self.choice(["z", "n", "o.z", "r.z", "a", "v.x"])
         return self.one(
@@ -362,6 +365,12 @@ class Cases(random.Random):
                 lambda: {"aggregate": "c", "pipeline": stages, "cursor": {}, **scan},
             )
 
+        def ends_of_groups():
+            key, end = self.choice("tttnsd"), self.choice(["$first", "$last"])
+            stages = [{"$match": self.filter(0)}] * (self.random() < 0.3)
+            stages += [{"$sort": {key: self.choice([1, -1])}}, {"$group": {"_id": f"${key}", "z": {end: f"${key}"}}}]
+            return {"aggregate": "c", "pipeline": [*stages, {"$sort": {"_id": 1}}], "cursor": {}}
+
         def compute():
             stages = [{"$match": {"_id": {"$in": self.sample(range(8), 2)}}}, {"$sort": {"_id": 1}}]
             return {"aggregate": "c", "pipeline": [*stages, {"$project": {"z": self.expression()}}], "cursor": {}}
@@ -373,6 +382,7 @@ class Cases(random.Random):
             *[lambda: {"aggregate": "c", "pipeline": self.pipeline(), "cursor": {}, **collation}] * 2,
             *[lambda: {"update": "c", "updates": [{**self.write(), **collation}]}] * 2,
             in_natural_order,
+            ends_of_groups,
             lambda: {"count": "c", "query": self.filter(), **collation},
             lambda: {"distinct": "c", "key": self.choice(PATHS), "query": self.filter()},
         )

@@ -1,0 +1,183 @@
+"""An index changes what a query reads, and never what it answers. Each query is asked of a twin without indexes too."""
+
+import random
+
+import pytest
+from closed import code
+
+VALUES = [None, 0, 1, 2, 2.5, 7, "a", "b", True, {"k": 1}]
+
+
+class Twins:
+    def __init__(self, db, placement):
+        self.indexed, self.plain = (db.create_collection(name, placement=placement) for name in ("indexed", "plain"))
+
+    def fill(self, documents, *indexes):
+        documents = [{"_id": -number, **document} for number, document in enumerate(documents)]
+        for index in indexes:
+            self.indexed.create_index(index)
+        for collection in (self.indexed, self.plain):
+            collection.insert_many(documents)
+
+    def agree(self, ask):
+        answer = ask(self.indexed)
+        assert answer == ask(self.plain)
+        return answer
+
+    def examined(self, **command):
+        """The keys and the documents that the command looks at in all groups."""
+
+        def total(tree, name):
+            if isinstance(tree, dict):
+                return tree[name] if name in tree else total(list(tree.values()), name)
+            return sum(total(branch, name) for branch in tree) if isinstance(tree, list) else 0
+
+        explained = self.indexed.database.command("explain", command, verbosity="executionStats")
+        return total(explained, "totalKeysExamined"), total(explained, "totalDocsExamined")
+
+
+@pytest.fixture(params=["single", "spread"])
+def twins(db, request):
+    return Twins(db, request.param)
+
+
+def scattered(count, **fields):
+    """Documents with some of the fields, each with one of its values."""
+    chance = random.Random(count)
+    return [
+        {name: chance.choice(values) for name, values in fields.items() if chance.random() < 0.9} | {"n": number}
+        for number in range(count)
+    ]
+
+
+def by_text(documents):
+    return sorted(documents, key=repr)
+
+
+@pytest.mark.parametrize("count", [12, 6_000])
+def test_the_ends_of_groups_are_those_of_a_sort(twins, count):
+    twins.fill(scattered(count, a=VALUES, b=range(5)), [("a", 1), ("b", -1), ("n", 1)])
+    filters = [{}, {"a": {"$gte": 1}}, {"a": {"$in": [1, "b"]}}, {"a": 2, "b": {"$lt": 3}}, {"n": {"$mod": [3, 1]}}]
+    for direction in (1, -1):
+        for query in filters:
+            for key in ("$a", "$b"):
+                for ends in (["$first"], ["$last"], ["$first", "$last"], []):
+                    group = {"_id": key} | {end[1:]: {end: "$n"} for end in ends}
+                    order = {"a": direction, "b": -direction, "n": direction}
+                    stages = [{"$match": query}, {"$sort": order}, {"$group": group}]
+                    twins.agree(lambda collection, stages=stages: by_text(collection.aggregate(stages)))
+
+
+@pytest.mark.parametrize("end", ["$first", "$last"])
+def test_a_skip_scan_reads_by_the_values_and_sees_its_transaction(twins, end):
+    twins.fill(({"a": number % 5, "n": number} for number in range(20_000)), "a")
+    stages = [{"$sort": {"a": 1}}, {"$group": {"_id": "$a", "n": {end: "$n"}}}]
+    assert len(twins.agree(lambda collection: by_text(collection.aggregate(stages)))) == 5
+    assert twins.examined(aggregate="indexed", pipeline=[{"$group": {"_id": "$a"}}], cursor={})[0] <= 5 * 6
+    if not twins.indexed.database.command("collStats", "indexed")["sharded"]:
+        assert twins.examined(aggregate="indexed", pipeline=stages, cursor={}) == (5, 5)
+
+    def in_transaction(collection):
+        with collection.database.client.start_session() as session, session.start_transaction():
+            collection.delete_many({"_id": {"$in": [0, -1, -19_999, -19_998]}}, session=session)
+            collection.insert_one({"_id": 1, "a": 9, "n": -1}, session=session)
+            return by_text(collection.aggregate(stages, session=session))
+
+    assert len(twins.agree(in_transaction)) == 6
+
+
+@pytest.mark.parametrize("nulls", [[], [None], [[None]]])
+def test_distinct_of_arrays_skips_and_loses_no_value(twins, nulls):
+    values = [[], [1, 2], [[3]], [2, "a", {"k": 1}], 4]
+    twins.fill([*scattered(3_000, a=values, b=range(3)), *({"a": null} for null in nulls)], [("a", -1), ("b", 1)])
+    assert len(twins.agree(lambda collection: collection.distinct("a"))) == 6 + len(nulls)
+    for key, query in [("a", {"a": 2}), ("b", {"a": 1}), ("b", {}), ("a.k", {}), ("a.0", {})]:
+        twins.agree(lambda collection, key=key, query=query: collection.distinct(key, query))
+    assert twins.examined(distinct="indexed", key="a")[1] < 1_000
+
+
+def test_counts_and_skips_by_keys_meet_each_document_once(twins):
+    twins.fill(scattered(3_000, a=[[], [1, 2], [2, 2, 3], [[2]], 2, 5], b=range(40)), "a", "b")
+    conditions = [2, {"$in": [1, 2]}, {"$gte": 2}, {"$gt": 1, "$lt": 3}, {"$all": [1, 2]}, [2], None]
+    for query in [*({"a": condition} for condition in conditions), {"a.0": 2}, {"b": {"$gt": 30}}]:
+        count = twins.agree(lambda collection, query=query: collection.count_documents(query))
+        db = twins.indexed.database
+        assert db.command("count", "indexed", query=query, skip=7, limit=400)["n"] == min(count - 7, 400)
+        found = list(twins.indexed.find(query))
+        assert (len(found), list(twins.indexed.find(query, skip=250, limit=9))) == (count, found[250:259])
+    assert twins.examined(count="indexed", query={"a": 2})[1] == 0
+
+
+def test_an_index_that_leads_to_most_documents_is_left_for_a_scan(db):
+    twins = Twins(db, "single")
+    twins.fill(({"a": number % 100, "b": number % 7} for number in range(30_000)), "a")
+    db.client.admin.command("fsync")
+    wide, narrow = {"a": {"$gte": 10}, "b": 3}, {"a": 10, "b": 3}
+    twins.agree(lambda collection: (collection.count_documents(wide), collection.count_documents(narrow)))
+    assert twins.examined(count="indexed", query=wide) == (0, 30_000)
+    assert twins.examined(count="indexed", query=narrow) == (300, 300)
+    assert twins.examined(find="indexed", filter={}, sort={"a": 1}, skip=20_000, limit=5) == (20_005, 5)
+
+
+@pytest.mark.parametrize("count", [3, 1_500])
+def test_a_join_with_a_pipeline_finds_what_its_equality_means(twins, count):
+    keys = [*range(700), *[None, [1, 2], [], "a", {"$gt": 1}] * 20]
+    foreign, local = scattered(400, k=keys), scattered(count, k=keys)
+    twins.fill(foreign, "k")
+    own = twins.indexed.database.own
+    own.insert_many(dict(document) for document in local)
+    tail = [{"$sort": {"n": -1}}, {"$limit": 2}]
+
+    def joined(collection, fields):
+        stages = [{"$lookup": {"from": collection.name, "as": "found", **fields}}]
+        return [[match["n"] for match in document["found"]] for document in own.aggregate(stages)]
+
+    def expected(matches):
+        return [[other["n"] for other in reversed(foreign) if matches(document, other)][:2] for document in local]
+
+    def elements(document):
+        return document["k"] if isinstance(document.get("k"), list) else [document.get("k")]
+
+    by_fields = {"localField": "k", "foreignField": "k", "pipeline": tail}
+    assert twins.agree(lambda collection: joined(collection, by_fields)) == expected(
+        lambda document, other: any(key in elements(other) for key in elements(document) or [None])
+    )
+    by_expression = {"let": {"k": "$k"}, "pipeline": [{"$match": {"$expr": {"$eq": ["$k", "$$k"]}}}, *tail]}
+    assert twins.agree(lambda collection: joined(collection, by_expression)) == expected(
+        lambda document, other: document.get("k", "missing") == other.get("k", "missing")
+    )
+
+
+def test_a_join_finds_null_at_a_position_of_an_array_of_documents(twins):
+    twins.fill([{"a": [{}]}, {"a": [1]}], "a.0")
+
+    def joined(collection):
+        join = {"from": collection.name, "localField": "absent", "foreignField": "a.0", "as": "z"}
+        return [document["z"] for document in collection.aggregate([{"$lookup": join}])]
+
+    assert twins.agree(joined) == [[{"_id": 0, "a": [{}]}]] * 2
+
+
+def test_windows_spill_within_one_partition(db):
+    order = random.Random(1).sample(range(1_500), 1_500)
+    db.c.insert_many({"n": n, "ballast": "x" * 100_000} for n in order)
+    output = {
+        "near": {"$sum": "$n", "window": {"documents": [-2, 0]}},
+        "all": {"$max": "$n"},
+        "far": {"$shift": {"output": "$n", "by": 1_200}},
+    }
+    window = {"$setWindowFields": {"sortBy": {"n": 1}, "output": output}}
+    stages = [window, {"$set": {"ballast": {"$strLenBytes": "$ballast"}}}, {"$unset": "_id"}]
+    assert list(db.c.aggregate(stages)) == [
+        {
+            "n": n,
+            "ballast": 100_000,
+            "near": sum(range(max(n - 2, 0), n + 1)),
+            "all": 1_499,
+            "far": n + 1_200 if n < 300 else None,
+        }
+        for n in range(1_500)
+    ]
+    assert code(lambda: list(db.c.aggregate(stages, allowDiskUse=False))) == 292
+    # What no later stage looks at is not held.
+    assert len(list(db.c.aggregate([window, {"$project": {"near": 1}}], allowDiskUse=False))) == 1_500
