@@ -9,8 +9,8 @@ import CairnStorage
 /// gives the order asked for, and so does `$or`, when each of its branches has an index. Among several candidates the one
 /// is taken that will read least, as far as the sizes of the stretches tell; see ``PlanCosts``. Among those that are about
 /// equal, rules decide: the one with the most fields pinned to values, then one with a range behind them, then one that gives
-/// the order, then the shortest. Everything is scanned where there is no candidate, or where the order of the documents does
-/// not count and the best one would look up a large share of them.
+/// the order, then the shortest. Everything is scanned where there is no candidate, or where the order of the documents
+/// does not count and the best one would look up a large share of them.
 ///
 /// The sizes are those of this replica's tables, so that two replicas may go two ways to the same documents.
 struct Planner {

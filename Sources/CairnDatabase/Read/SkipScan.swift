@@ -5,8 +5,8 @@ import CairnStorage
 
 /// Walks an index from value to value, and gives one entry of each: it costs by the values, not by the documents.
 ///
-/// A *run* is the entries of one range that agree in the index's first fields. The scan offers entries from one end of a
-/// run until one is accepted, since a group may hold documents that it does not own.
+/// A *run* is the entries of one range that agree in the index's first fields. The scan offers entries from one end of
+/// a run until one is accepted, since a group may hold documents that it does not own.
 final class SkipScan {
     /// What makes a run, and which of its entries is wanted.
     struct Runs: Sendable {

@@ -30,9 +30,9 @@ struct LookupSpecification: Sendable {
 
 /// `$lookup`: a join with another collection.
 ///
-/// With an equality of fields it asks for the matches of a batch of documents at once: a batched index nested loop. Where
-/// no index answers that, it reads the other side once for a hash join, as it does without an equality. A sub-pipeline
-/// runs over each document's matches.
+/// With an equality of fields it asks for the matches of a batch of documents at once: a batched index nested loop.
+/// Where no index answers that, it reads the other side once for a hash join, as it does without an equality. A
+/// sub-pipeline runs over each document's matches.
 ///
 /// Only what belongs to one document has to fit into memory. Where the matches of several are too much it asks for
 /// those of fewer, and where the common part is, for each document's own. A `$unwind` behind it takes matches as they
@@ -268,7 +268,7 @@ final class LookupRunner: StageRunner {
             let values = try unaskedValues(fields.local, of: documents)
             if values.isEmpty { return nil }
             isAlone = documents.count == 1
-            // A join finds null at a position of an array of documents, as MongoDB's scans do. Filters and indexes do not.
+            // A join finds null at a position of an array of documents, as MongoDB's scans do. A filter does not.
             if !values.contains(.null) || fields.foreign.components.dropFirst().allSatisfy({ $0.index == nil }) {
                 pipeline = ForeignEquality.pipeline(fields.foreign.string, in: values)
             }
