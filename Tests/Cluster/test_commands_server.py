@@ -52,7 +52,7 @@ def test_a_parameter_is_changed_while_the_node_runs(node):
 
 
 @pytest.mark.parametrize("name, pipeline", [
-    ("internalQueryMaxBlockingSortMemoryUsageBytes", [{"$sort": {"k": 1}}, {"$project": {"k": 1}}]),
+    ("internalQueryMaxBlockingSortMemoryUsageBytes", [{"$sort": {"k": 1}}, {"$project": {"n": {"$strLenBytes": "$pad"}}}]),
     ("internalDocumentSourceGroupMaxMemoryBytes", [{"$group": {"_id": "$pad"}}, {"$count": "n"}]),
 ])
 def test_the_memory_of_a_stage_is_changed_while_the_node_runs(shared_cluster, node, db, name, pipeline):

@@ -41,7 +41,7 @@ WIDER = {"$set": {"pad": {"$concat": ["$pad", "$pad", "$pad", "$pad", "$pad", "$
 
 
 def test_a_sort_that_does_not_fit_uses_the_disk(cluster, wide):
-    pipeline = [WIDER, {"$sort": {"k": 1}}, {"$project": {"k": 1}}]
+    pipeline = [WIDER, {"$sort": {"k": 1}}, {"$project": {"k": 1, "bytes": {"$bsonSize": "$$ROOT"}}}]
     assert [d["k"] for d in wide.aggregate(pipeline, maxTimeMS=120_000)] == list(range(1500))
     with pytest.raises(OperationFailure) as failure:
         list(wide.aggregate(pipeline, allowDiskUse=False, maxTimeMS=120_000))
