@@ -28,6 +28,10 @@ KNOWN = {
     "MongoDB's $dateAdd is a second off before 1970": (
         r"\$dateAdd.*'\$(add|subtract|dateAdd)'.*Cairn: \[.*DatetimeMS\(-.*MongoDB: \["
     ),
+    "MongoDB's $dateAdd is a second off from a start just before 1970": (
+        r"'\$dateAdd': \{'startDate': \{'\$(add|subtract)'.*Cairn: .*DatetimeMS\(\d*(?P<part>(?!000)\d{3})\)"
+        r".*MongoDB: .*DatetimeMS\(\d*(?P=part)\)"
+    ),
     "MongoDB moves a $match before a stage that would fail": r"'\$set'.*'\$match'.*Cairn: Failure",
     "Cairn moves a $match before a stage that would fail": r"'\$set'.*'\$match'.*MongoDB: Failure.*PlanExecutor",
     "MongoDB's sliding $stdDev is null beside an infinity or NaN, and wrong behind one": (
@@ -37,8 +41,8 @@ KNOWN = {
         r"(\d{16}|e\+\d\d).*'\$(avg|sum)': [^}]*'window'.*MongoDB:.*: -?0\.0\b"
     ),
     "MongoDB lets a difference of dates wrap around": r"Cairn: Failure.*date overflow in \$subtract.*MongoDB: \[",
-    "An event may name a field that $rename has given the value that it had": (
-        r"'\$rename'.*Cairn: (?P<stored>\{'counts.*), 'events'.*MongoDB: (?P=stored)"
+    "An event may name a field that $rename, or a $push of nothing, has given the value that it had": (
+        r"('\$rename'|'\$each': \[\]).*Cairn: (?P<stored>\{'counts.*), 'events'.*MongoDB: (?P=stored)"
     ),
     "MongoDB's $graphLookup finds a field by an empty array only until it has cached that value": (
         r"\[\].*\[\].*'\$graphLookup'"
