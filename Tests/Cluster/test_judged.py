@@ -218,7 +218,8 @@ def test_what_tools_ask_a_router(db):
 def test_a_resume_token_begins_with_its_time_and_one_without_still_resumes(db):
     db.create_collection("c")
     with db.c.watch() as stream:
-        db.c.insert_many([{"_id": 1}, {"_id": 2}])
+        for number in (1, 2):
+            db.c.insert_one({"_id": number})
         event = stream.next()
     text, time = event["_id"]["_data"], event["clusterTime"]
     assert text[:18] == f"82{time.time:08X}{time.inc:08X}"

@@ -41,7 +41,10 @@ final class RankedStream: DocumentStream {
     init(_ source: any DocumentStream) { self.source = source }
 
     func next() throws -> Document? {
-        try source.next().map { RankedDocument($0, rank: source.rank(before: nil)).encoded }
+        guard let document = try source.next() else { return nil }
+        // Its rank makes a copy of it, and a batch of those may be too much for a loop.
+        try WorkMeter.pass(document.byteCount >> 6)
+        return RankedDocument(document, rank: source.rank(before: nil)).encoded
     }
 
     func liftLimit() { source.liftLimit() }
