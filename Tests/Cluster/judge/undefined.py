@@ -42,7 +42,7 @@ KNOWN = {
     ),
     "MongoDB lets a difference of dates wrap around": r"Cairn: Failure.*date overflow in \$subtract.*MongoDB: \[",
     "An event may name a field that $rename, or a $push of nothing, has given the value that it had": (
-        r"('\$rename'|'\$each': \[\]).*Cairn: (?P<stored>\{'counts.*), 'events'.*MongoDB: (?P=stored)"
+        r"('\$rename'|'\$each': \[\]|'\$slice': 0).*Cairn: (?P<stored>\{'counts.*), 'events'.*MongoDB: (?P=stored)"
     ),
     "MongoDB's $graphLookup finds a field by an empty array only until it has cached that value": (
         r"\[\].*\[\].*'\$graphLookup'"
@@ -52,6 +52,9 @@ KNOWN = {
     ),
     "It is not defined whether operands behind a null are evaluated": (
         r"\$(add|multiply|concat|bit|set[A-Z]).*Cairn: Failure.*'z': None"
+    ),
+    "Cairn adds no months to a date that is more than 290 million years away": (
+        r"'\$dateAdd'.*Cairn: Failure\(code=5166406.*MongoDB: .*DatetimeMS\(-?9\d{18}\)"
     ),
     "MongoDB prints no year outside 0 to 9999": r"MongoDB: Failure\(code=18537",
     "MongoDB refuses $not in a $pull, and an array filter that can never match": (
