@@ -1,4 +1,4 @@
-"""What MongoDB leaves undefined or gets wrong itself, each with its reason."""
+"""What MongoDB leaves undefined or gets wrong itself, and where Cairn refuses on purpose, each with its reason."""
 
 import re
 
@@ -41,7 +41,7 @@ KNOWN = {
         r"(\d{16}|e\+\d\d).*'\$(avg|sum)': [^}]*'window'.*MongoDB:.*: -?0\.0\b"
     ),
     "MongoDB lets a difference of dates wrap around": r"Cairn: Failure.*date overflow in \$subtract.*MongoDB: \[",
-    "An event may name a field that $rename, or a $push of nothing, has given the value that it had": (
+    "An event may name a field that $rename, or a $push that adds nothing, has given the value that it had": (
         r"('\$rename'|'\$each': \[\]|'\$slice': 0).*Cairn: (?P<stored>\{'counts.*), 'events'.*MongoDB: (?P=stored)"
     ),
     "MongoDB's $graphLookup finds a field by an empty array only until it has cached that value": (
