@@ -355,6 +355,8 @@ def test_any_moment_comes_back_after_the_loss_of_everything(shell, place):
         # The node that archives is lost with a change that it has not uploaded.
         db.ordered.insert_one({"_id": 10})
         old.run("kill", old.leaders()[0])
+        # A driver does not repeat the commands that follow.
+        eventually(lambda: len(client.nodes) == 2, "the driver's notice of the loss")
         eventually(lambda: client.admin.command("cairnBackupState", {}), "a leader")
         time.sleep(1)
         db.people.aggregate([{"$limit": 9}, {"$out": "empty"}])
