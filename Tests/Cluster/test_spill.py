@@ -4,11 +4,15 @@ import pathlib
 import time
 
 import pytest
+from conftest import size
 from pymongo.errors import OperationFailure
 
 pytestmark = pytest.mark.sharded
 
 NO_DISK_USE = 292
+# The gate lowers the limits and the data alike: a gigabyte through the disk takes minutes on a busy machine.
+SHRINK = size(20, 1)
+LIMITS = ("internalQueryMaxBlockingSortMemoryUsageBytes", "internalDocumentSourceGroupMaxMemoryBytes")
 
 
 def spilled_files(cluster):
@@ -20,12 +24,16 @@ def spilled_files(cluster):
 
 @pytest.fixture(scope="module")
 def wide(shared_cluster):
-    """A collection of 150 MB, of which one group has 25 MB; stages make it wider."""
+    """A collection of one and a half times what a stage may hold, in six groups; stages make it wider."""
+    for number in range(1, shared_cluster.size + 1):
+        for limit in LIMITS:
+            shared_cluster.node(number).admin.command({"setParameter": 1, limit: (100 << 20) // SHRINK})
     client = shared_cluster.client()
     collection = client["spill"]["wide"]
     collection.drop()
+    pad = "x" * (100_000 // SHRINK)
     for start in range(0, 1500, 100):
-        collection.insert_many([{"_id": i, "k": (i * 7919) % 1500, "pad": "x" * 100_000} for i in range(start, start + 100)])
+        collection.insert_many([{"_id": i, "k": (i * 7919) % 1500, "pad": pad} for i in range(start, start + 100)])
     yield collection
     client.drop_database("spill")
 
