@@ -83,6 +83,8 @@ public struct GroupDatabaseOptions: Sendable {
     public var queryMemory: MemoryAccount?
     /// What joins found before.
     public var joinCache = JoinCache()
+    /// The columns that scans made before.
+    public var columnCache = ColumnCache()
     /// Bytes that the stages of one query may hold together.
     public var queryBytesMax = 256 << 20
     /// Where queries put what does not fit into their memory; nil makes that an error.

@@ -20,6 +20,16 @@ public struct Distinct: Sendable {
         try collect(.document(document), from: 0)
     }
 
+    /// The column that ``add(_:)-(ColumnBatch)`` looks at.
+    var columns: ColumnPaths? { ColumnPaths(of: path) }
+
+    /// - Precondition: a ``ColumnPlan`` for it has made the batch.
+    package mutating func add(_ batch: ColumnBatch) throws(QueryError) {
+        guard let columns else { preconditionFailure("no plan gives batches for this path") }
+        let classes = try batch.classes(by: columns)
+        for (row, _) in classes.members { try add(classes.document(row)) }
+    }
+
     /// Takes in values that another part of the collection has found.
     public mutating func add(value: Value) throws(QueryError) {
         try WorkMeter.count(bytes: MemorySize.of(value))

@@ -95,11 +95,16 @@ extension Engine {
         if sorted == nil { gaps.beginWrite(batch, late: late) } else { gaps.beginWriteAnywhere() }
         defer { gaps.endWrite() }
         if let sorted {
+            // To look through so many writes for each watch would hold the caller up.
+            Self.endWatches(&writer)
             writer.active = sorted.memtable
             view.withLock { $0 = ReadView(active: sorted.memtable, frozen: $0.frozen, tables: $0.tables) }
         }
+        if !writer.watches.isEmpty {
+            for late in late { Self.tellWatches(of: late.batch, at: version, &writer) }
+            Self.tellWatches(of: batch, at: version, &writer)
+        }
         for (batch, version) in late {
-            Self.endWatches(changedBy: batch, &writer)
             Self.insert(batch, version.rawValue, into: writer.active)
             writer.userBytes += UInt64(batch.byteCount)
         }
@@ -107,7 +112,6 @@ extension Engine {
         writer.mark = mark
         writer.version = version.rawValue
         writer.userBytes += UInt64(batch.byteCount)
-        if !writer.watches.isEmpty { Self.endWatches(changedBy: batch, &writer) }
         lastVersionValue.store(version.rawValue, ordering: .releasing)
         markValue.store(mark, ordering: .releasing)
         let bytes = writer.active.byteCount

@@ -40,6 +40,25 @@ import Testing
         #expect(engine.watch(from: [20], to: [30]).holds(in: engine), "the next one begins with the new state")
     }
 
+    @Test func ofSeveralPartsTellsWhenEachHasChanged() throws {
+        let (engine, _) = try watched()
+        let watch = engine.watch(from: [20], to: [30], splitAt: [[23], [26]])
+        let first = try engine.write(EngineIngestTests.batch([[23]: [2], [30]: [2]]))
+        #expect((0..<3).map(watch.lastChange) == [watch.since, first, watch.since])
+        // A late write counts from the version on with which it came.
+        let second = Version(rawValue: first.rawValue + 5)
+        let late = (EngineIngestTests.batch([[22, 255]: [3]]), Version(rawValue: first.rawValue + 1))
+        try engine.apply(WriteBatch(), at: second, mark: engine.mark + 1, late: [late])
+        #expect((0..<3).map(watch.lastChange) == [second, first, watch.since])
+        // Readers cannot tell a second batch at one version from the first.
+        try engine.apply(EngineIngestTests.batch([[27]: [4]]), at: second, mark: engine.mark + 1)
+        #expect(watch.hasEnded && watch.lastChange(ofPart: 0) == nil)
+
+        let next = engine.watch(from: [20], to: [30], splitAt: [[23]])
+        try engine.write(EngineIngestTests.batch([:], ranges: [([21], [22])]))
+        #expect(next.hasEnded)
+    }
+
     @Test func endsWithAnIngestedTableAndWithTheEngine() throws {
         let (engine, watch) = try watched()
         try engine.ingest(EngineIngestTests.table(disk, "t", version: 50, [[90]: [1]]))

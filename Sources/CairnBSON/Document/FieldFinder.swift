@@ -12,9 +12,12 @@ package struct FieldFinder {
         /// How many elements the walk took.
         package fileprivate(set) var passed = 0
 
+        /// Where the first element of a name begins; 0 if there is none.
+        func position(_ number: Int) -> Int { Int(positions[number]) }
+
         /// The value of the first element of a name, in the document that these are the places of.
         package func value(_ number: Int, in document: Document) -> Value? {
-            let position = Int(positions[number])
+            let position = position(number)
             guard position > 0 else { return nil }
             return unsafe document.bytes.withUnsafeBytes { frame in
                 // The step checks the element again, so that another document gives a wrong value and no worse.
@@ -51,20 +54,23 @@ package struct FieldFinder {
 
     /// Walks until all names are found.
     package func places(in document: Document) -> Places {
-        unsafe document.bytes.withUnsafeBytes { frame in
-            unsafe names.withUnsafeBytes { names in
-                var walker = unsafe ElementWalker(frame)
-                var (places, missing) = (Places(), count)
-                while missing > 0, walker.advance() {
-                    places.passed &+= 1
-                    guard (lengths >> walker.nameCount) & 1 != 0,
-                        let number = unsafe number(ofNameAt: walker, among: names), places.positions[number] == 0
-                    else { continue }
-                    places.positions[number] = Int32(clamping: walker.start)
-                    missing &-= 1
-                }
-                return places
+        unsafe document.bytes.withUnsafeBytes { frame in unsafe places(inFrame: frame) }
+    }
+
+    @inline(__always)
+    func places(inFrame frame: UnsafeRawBufferPointer) -> Places {
+        unsafe names.withUnsafeBytes { names in
+            var walker = unsafe ElementWalker(frame)
+            var (places, missing) = (Places(), count)
+            while missing > 0, walker.advance() {
+                places.passed &+= 1
+                guard (lengths >> walker.nameCount) & 1 != 0,
+                    let number = unsafe number(ofNameAt: walker, among: names), places.positions[number] == 0
+                else { continue }
+                places.positions[number] = Int32(clamping: walker.start)
+                missing &-= 1
             }
+            return places
         }
     }
 

@@ -65,6 +65,7 @@ final class AggregateStream: DocumentStream {
 
     /// Gives the pipeline its next document, or several where none of them is read in vain.
     private func feed() throws {
+        if let batch = try source.nextBatch() { return try executor.take(batch) }
         guard let first = try source.next() else { return executor.finishInput() }
         guard takesBatches else { return executor.feed(first) }
         var documents: [Document] = []
@@ -133,9 +134,14 @@ extension Query {
             return try firstBatch(
                 of: counted, batchSize: batchSize, isRanked: body.isRanked, documentBytesMax: documentBytesMax)
         }
-        if batchSize != 0, let shared = try sharedAggregate(source, pipeline) {
-            return try firstBatch(
-                of: shared, batchSize: batchSize, isRanked: body.isRanked, documentBytesMax: documentBytesMax)
+        source.isDrained = pipeline.drainsInput
+        if batchSize != 0, let scan = try WholeScan(source, of: self) {
+            let sample = try RowSample(for: pipeline) { try knownCount(of: source) }
+            try scan.prepare(source, for: sample.map { .sample($0) } ?? .pipeline(pipeline))
+            if let shared = try sharedAggregate(source, pipeline, scan) {
+                return try firstBatch(
+                    of: shared, batchSize: batchSize, isRanked: body.isRanked, documentBytesMax: documentBytesMax)
+            }
         }
         return try firstBatch(
             of: AggregateStream(source: source, pipeline: pipeline, joined: joinedCollections, isRanked: body.isRanked),
@@ -146,13 +152,17 @@ extension Query {
     /// A pipeline that wants to know no more of the documents than how many there are; nil for any other.
     private func countedAggregate(_ source: QueryStream, _ pipeline: Pipeline) throws -> sending AggregateStream? {
         guard let pipeline = pipeline.takingCount else { return nil }
-        // With a hint the documents of that index are meant.
-        let meansAll = source.filter.isAlwaysTrue && !AggregateBody(request.body).hasHint
-        let known = meansAll ? try totals(in: makeView()).map { Int($0.documents) } : nil
-        let count = try known ?? sharedCount(source, .everything) ?? source.count()
+        let count = try knownCount(of: source) ?? count(source, .everything)
         return AggregateStream(
             source: GivenDocuments(Pipeline.documents(standingFor: count)), pipeline: pipeline,
             joined: joinedCollections)
+    }
+
+    /// How many documents a pipeline's source has, if the stored totals tell.
+    private func knownCount(of source: QueryStream) throws -> Int? {
+        // With a hint the documents of that index are meant.
+        guard source.filter.isAlwaysTrue, !AggregateBody(request.body).hasHint else { return nil }
+        return try totals(in: makeView()).map { Int($0.documents) }
     }
 
     /// The plan for the leading `$match` and `$sort` of a pipeline, and what of the pipeline is left to run over it.

@@ -18,9 +18,17 @@ extension Query {
                 view: makeView(), collection: collection, arguments: arguments, context: queryContext(),
                 options: options)
             noteUse(of: stream.plan)
-            n = try sharedCount(stream, arguments) ?? stream.count()
+            n = try count(stream, arguments)
         }
         return GroupReply(CountReply(count: n))
+    }
+
+    /// How many documents a stream would bring.
+    func count(_ stream: QueryStream, _ arguments: FindArguments) throws -> Int {
+        stream.isDrained = arguments.limit == 0
+        guard let scan = try WholeScan(stream, of: self) else { return try stream.count() }
+        try scan.prepare(stream, for: .count)
+        return try sharedCount(stream, arguments, scan) ?? stream.count()
     }
 
     /// How much the group has of the collection, if that was noted with each change.
@@ -85,6 +93,9 @@ extension Query {
         let stream = try QueryStream(
             view: makeView(), collection: collection, arguments: arguments, context: queryContext(), options: options)
         noteUse(of: stream.plan)
+        stream.isDrained = true
+        try WholeScan(stream, of: self)?.prepare(stream, for: .distinct(values))
+        while let batch = try stream.nextBatch() { try values.add(batch) }
         while let document = try stream.next() { try values.add(document) }
         return GroupReply(DistinctReply(values: values.values))
     }

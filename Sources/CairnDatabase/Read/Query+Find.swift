@@ -12,7 +12,10 @@ extension Query {
             view: view, collection: collection, arguments: arguments,
             context: queryContext(arguments.variables), options: options, parts: parts(seenAs: view))
         noteUse(of: stream.plan)
-        if arguments.batchSize != 0 { stream.sortedElsewhere = try sharedSort(of: stream, arguments) }
+        if arguments.batchSize != 0, let scan = try WholeScan(stream, of: self) {
+            try scan.prepare(stream, for: stream.consumer)
+            stream.sortedElsewhere = try sharedSort(of: stream, arguments, scan)
+        }
         return try firstBatch(
             of: stream, batchSize: arguments.batchSize, isSingleBatch: arguments.singleBatch,
             isRanked: arguments.isRanked,

@@ -6,10 +6,6 @@ import CairnStorage
 // comes of the parts is put together in their order, as that of several groups is.
 
 extension Query {
-    /// Bytes of tables in a part, where that gives neither too few parts for all threads to have some until the end nor too many.
-    private static let partBytes: UInt64 = 4 << 20
-    private static let partCounts = 32...4_096
-
     /// What a stage may hold of one part. Several parts are under way, and one that needs more leaves too much.
     private static let heldBytesMax = 8 << 20
     /// What a part may leave: so many bytes in any case, and else one document of four, and bytes that have room in memory many times.
@@ -20,14 +16,17 @@ extension Query {
     ///
     /// - Returns: nil if the query is one thread's work, as it is where a part leaves so much that putting the parts
     ///   together would be most of the work.
-    func sharedAggregate(_ source: QueryStream, _ pipeline: Pipeline) throws -> sending AggregateStream? {
-        guard isShareable(source), let split = try pipeline.splitForParts(partBytesMax: Self.heldBytesMax),
+    func sharedAggregate(
+        _ source: QueryStream, _ pipeline: Pipeline, _ scan: WholeScan
+    ) throws -> sending AggregateStream? {
+        guard isShareable, let split = try pipeline.splitForParts(partBytesMax: Self.heldBytesMax),
             split.whole.drainsInput
         else { return nil }
         let shown = split.part.neededPaths
-        let work = try sharing(source) { part -> [Document]? in
+        let work = try sharing(source, scan) { part -> [Document]? in
             do {
-                return try Self.results(of: split.part.forPartOfScan(), over: part.makeStream(shown))
+                let pipeline = try split.part.forPartOfScan()
+                return try Self.results(of: pipeline, over: part.makeStream(shown, for: .pipeline(pipeline)))
             } catch let error as QueryError
                 where [.exceededMemoryLimit, .queryExceededMemoryLimitNoDiskUseAllowed].contains(error.code)
             {
@@ -63,20 +62,20 @@ extension Query {
     }
 
     /// The first documents that `source` would bring, when it has to sort all that there are; nil if that is one thread's work.
-    func sharedSort(of source: QueryStream, _ arguments: FindArguments) throws -> AggregateStream? {
-        guard isShareable(source), source.sorts, let sort = arguments.sort, let wanted = arguments.wanted,
+    func sharedSort(of source: QueryStream, _ arguments: FindArguments, _ scan: WholeScan) throws -> AggregateStream? {
+        guard isShareable, source.sorts, let sort = arguments.sort, let wanted = arguments.wanted,
             !arguments.returnsKey,
             !arguments.showsRecordID
         else { return nil }
         let stages: [Document] = [["$sort": .document(sort)], ["$limit": .int64(Int64(wanted))]]
-        return try sharedAggregate(source, Pipeline(parsing: stages, context: queryContext(of: arguments)))
+        return try sharedAggregate(source, Pipeline(parsing: stages, context: queryContext(of: arguments)), scan)
     }
 
     /// How many documents `source` would bring, or nil if counting them is one thread's work.
-    func sharedCount(_ source: QueryStream, _ arguments: FindArguments) throws -> Int? {
-        guard arguments.limit == 0, let work = try sharing(source, { try $0.makeStream(nil).count() }) else {
-            return nil
-        }
+    func sharedCount(_ source: QueryStream, _ arguments: FindArguments, _ scan: WholeScan) throws -> Int? {
+        guard arguments.limit == 0,
+            let work = try sharing(source, scan, { try $0.makeStream(nil, for: .count).count() })
+        else { return nil }
         defer { work.stop() }
         var n = 0
         while let found = try work.next() { n += found }
@@ -89,50 +88,38 @@ extension Query {
         fileprivate let filter: Filter
         fileprivate let filterContext: QueryContext
         fileprivate let choice: PlanChoice
-        fileprivate let stretch: KeyRange
+        fileprivate let scan: WholeScan
+        fileprivate let stretch: Int
 
         /// - Parameter shown: the paths that are looked at; nil for whole documents.
-        func makeStream(_ shown: [String]?) throws -> QueryStream {
+        func makeStream(_ shown: [String]?, for consumer: ColumnPlan.Consumer) throws -> QueryStream {
             let filter = try filter.forPartOfScan(context: filterContext)
-            return QueryStream(
+            let stream = QueryStream(
                 view: query.makeView(), collection: query.collection,
                 needs: QueryNeeds(shown: shown, filter: filter, sort: nil), choice: choice,
-                options: query.options, stretch: stretch)
+                options: query.options, stretch: scan.layout.stretches[stretch])
+            try scan.prepare(stream, for: consumer, stretch: stretch)
+            return stream
         }
     }
 
-    /// Whether several threads may look for what `source` would bring: all documents of one group, where that takes long.
-    private func isShareable(_ source: QueryStream) -> Bool {
-        guard isLong, options.helpers != nil, joint.isEmpty, collection.cappedLimits == nil,
-            case .collection(descending: false) = source.plan.access
-        else { return false }
-        return true
-    }
+    /// Whether several threads may look for what a scan would bring.
+    private var isShareable: Bool { isLong && options.helpers != nil }
 
     /// Has several threads do `work` with each part of what `source` would bring. Nil if that is one thread's work.
     private func sharing<Outcome>(
-        _ source: QueryStream, _ work: @escaping @Sendable (Part) throws -> Outcome
+        _ source: QueryStream, _ scan: WholeScan, _ work: @escaping @Sendable (Part) throws -> Outcome
     ) throws -> SharedWork<Outcome>? {
-        guard isShareable(source), let helpers = options.helpers else { return nil }
-        let stretches = try stretchesOfRecords()
-        guard stretches.count > 1 else { return nil }
+        guard isShareable, let helpers = options.helpers, scan.layout.stretches.count > 1 else { return nil }
         let filterContext = try queryContext(of: FindArguments(request.body))
         let (filter, choice) = (source.filter, source.choice)
-        let shared = SharedWork(count: stretches.count) { [self] part in
+        let shared = SharedWork(count: scan.layout.stretches.count) { [self] part in
             try work(
                 Part(
-                    query: self, filter: filter, filterContext: filterContext, choice: choice, stretch: stretches[part])
-            )
+                    query: self, filter: filter, filterContext: filterContext, choice: choice, scan: scan, stretch: part
+                ))
         }
         shared.share(with: helpers)
         return shared
-    }
-
-    private func stretchesOfRecords() throws -> [KeyRange] {
-        let all = KeySpace.records(of: collection.id)
-        let bytes = try engine.estimateTableBytes(from: all.lower[...], to: all.upper[...])
-        let count = min(max(Int(bytes / Self.partBytes), Self.partCounts.lowerBound), Self.partCounts.upperBound)
-        let inner = try engine.splitKeys(from: all.lower[...], to: all.upper[...], parts: count)
-        return zip([all.lower] + inner, inner + [all.upper]).map { KeyRange(lower: $0, upper: $1) }
     }
 }

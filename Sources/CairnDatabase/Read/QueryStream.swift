@@ -11,6 +11,9 @@ protocol DocumentStream: AnyObject {
     /// Appends documents that can be had at once, `count` at most. There may be more when it appends none.
     func takeFound(_ count: Int, to documents: inout [Document]) throws
 
+    /// The next documents as columns, if somebody has arranged for that. After nil, any others come one by one.
+    func nextBatch() throws -> ColumnBatch?
+
     /// Of the document that ``next()`` has given last; see ``RankedDocument``.
     ///
     /// - Parameter sort: the order whose ties it is to break, if the documents are still to be sorted.
@@ -29,6 +32,7 @@ protocol DocumentStream: AnyObject {
 
 extension DocumentStream {
     func takeFound(_: Int, to _: inout [Document]) throws {}
+    func nextBatch() throws -> ColumnBatch? { nil }
     func rank(before _: SortSpecification?) -> [UInt8] { [] }
     var heldBytes: Int { 0 }
     func rest(in _: any SpillStore) throws {}
@@ -142,6 +146,8 @@ final class QueryStream: DocumentStream {
     /// Documents that matched and were given out, and those that matched, for `explain`.
     private(set) var returned = 0
     private(set) var matched = 0
+    /// Whether somebody will ask for all documents before there is any answer.
+    var isDrained = false
     private let returnsKey: Bool
     private let keepsDocuments: Bool
     private let showsRecordID: Bool
@@ -260,6 +266,12 @@ final class QueryStream: DocumentStream {
         returned &+= documents.count - before
     }
 
+    func nextBatch() throws -> ColumnBatch? {
+        guard let batch = try source.nextBatch() else { return nil }
+        matched += batch.rows.count
+        return batch
+    }
+
     func rank(before later: SortSpecification?) -> [UInt8] {
         if let sortedElsewhere { return sortedElsewhere.rank(before: nil) }
         if let sorter { return Array(sorter.rank) }
@@ -283,12 +295,13 @@ final class QueryStream: DocumentStream {
 
     /// How many documents there are. To be asked instead of any of them.
     func count() throws -> Int {
-        guard countsByKeys else {
-            while try next() != nil {}
-            return returned
+        let most = wanted ?? .max
+        if countsByKeys {
+            matched = try source.countEntries(most: most)
+        } else {
+            while matched < most, try nextBatch() != nil || nextMatch() != nil {}
         }
-        matched = try source.countEntries(most: wanted ?? .max)
-        returned = max(0, matched - skip)
+        returned = max(0, min(matched, most) - skip)
         return returned
     }
 
@@ -332,6 +345,14 @@ final class QueryStream: DocumentStream {
 
     /// Whether documents have to be sorted that it finds.
     var sorts: Bool { sort != nil && !plan.providesSort }
+
+    /// Whether all that its plan leads to is read before there is any answer.
+    var readsEverything: Bool { isDrained || sorts }
+
+    /// Who takes what its source finds, when it is asked for documents.
+    var consumer: ColumnPlan.Consumer {
+        if let sort, let wanted, sorts { .topK(sort, wanted) } else { .documents }
+    }
 
     /// Times that the sort went to the disk.
     var spillCount: Int { sorter?.spillCount ?? 0 }

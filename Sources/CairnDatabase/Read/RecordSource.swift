@@ -60,7 +60,9 @@ final class RecordSource {
     /// What each group has, when it is about several.
     let parts: [CollectionPart]
     /// The stretch of the records that is read; nil for all.
-    private let stretch: KeyRange?
+    private var stretch: KeyRange?
+    /// Chooses among the records of a scan instead of the filter, for as long as it can. Set before the first is read.
+    var columns: ColumnScan?
 
     /// - Parameters:
     ///   - covering: nil when whole documents are wanted.
@@ -170,6 +172,7 @@ final class RecordSource {
     ///
     /// - Parameter filter: the one that the access was planned for, so the same each time; nil when all match.
     func next(matching filter: @autoclosure () -> Filter?) throws -> Bool {
+        if let columns, try nextSelected(columns) { return true }
         if let scanFilter, let cursor { return try nextScanned(cursor) { try scanFilter.match(at: $0) } }
         var filter = filter()
         if case .collection(let descending) = way, collection.cappedLimits == nil {
@@ -183,6 +186,28 @@ final class RecordSource {
             if try filter?.matches(document) ?? true { return true }
         }
         return false
+    }
+
+    /// The next documents that match, where ``columns`` gives batches. After nil, any others come one by one.
+    func nextBatch() throws -> ColumnBatch? {
+        guard let columns, columns.givesBatches else { return nil }
+        if let batch = try columns.nextBatch() { return batch }
+        leave(columns)
+        return nil
+    }
+
+    private func nextSelected(_ columns: ColumnScan) throws -> Bool {
+        guard let cursor = try columns.nextRecord() else {
+            leave(columns)
+            return false
+        }
+        (keyPlace, document) = (.own(Array(cursor.key)), Document(trusted: cursor.value))
+        return true
+    }
+
+    private func leave(_ columns: ColumnScan) {
+        documentsExamined += columns.documentsExamined
+        (stretch, keyPlace, self.columns) = (columns.rest, .cursor, nil)
     }
 
     private func nextMerged(_ sources: MergedSources) throws -> Bool {

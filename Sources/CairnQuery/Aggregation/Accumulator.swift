@@ -46,6 +46,14 @@ struct ExactSum {
         }
     }
 
+    /// The same as that many additions.
+    mutating func add(_ value: Value, times: Int) throws(QueryError) {
+        // A whole number times another is exact.
+        if case .int32(let number) = value { return add(Int64(number) * Int64(times), asWideAs: .int32) }
+        if times > 1 { try WorkMeter.count(times) }
+        for _ in 0..<times { add(value) }
+    }
+
     /// Adds a whole number that came of narrower ones.
     mutating func add(_ number: Int64, asWideAs kind: Numbers.Kind) {
         whole += Int128(number)
@@ -125,12 +133,7 @@ final class SumAccumulator: Accumulator {
 
     override func add(_ value: Value?) { if let value { sum.add(value) } }
     override func add(_ value: Value?, times: Int) throws(QueryError) {
-        // A whole number times another is exact.
-        if case .int32(let number)? = value {
-            sum.add(Int64(number) * Int64(times), asWideAs: .int32)
-        } else {
-            try super.add(value, times: times)
-        }
+        if let value { try sum.add(value, times: times) }
     }
     override func partial() -> Value { .document(sum.partial) }
     override func merge(_ partial: Value) { if let document = partial.asDocument { sum.merge(document) } }
@@ -145,6 +148,11 @@ final class AverageAccumulator: Accumulator {
         guard let value, value.isNumber else { return }
         sum.add(value)
         count += 1
+    }
+    override func add(_ value: Value?, times: Int) throws(QueryError) {
+        guard let value, value.isNumber else { return }
+        try sum.add(value, times: times)
+        count += Int64(times)
     }
     override func partial() -> Value { .document(["s": .document(sum.partial), "n": .int64(count)]) }
     override func merge(_ partial: Value) {
@@ -184,6 +192,7 @@ final class ExtremeAccumulator: Accumulator {
         let order = Value.compare(value, best, under: collation)
         if wantsGreatest ? order > 0 : order < 0 { keep(value) }
     }
+    override func add(_ value: Value?, times _: Int) { add(value) }
     private func keep(_ value: Value) {
         best = value.compacted()
         byteCount = 16 + MemorySize.of(value)
@@ -247,6 +256,7 @@ final class SetAccumulator: Accumulator {
         values.append(kept)
         byteCount += MemorySize.of(kept) + 96
     }
+    override func add(_ value: Value?, times _: Int) throws(QueryError) { try add(value) }
     override func partial() -> Value { result() }
     override func merge(_ partial: Value) throws(QueryError) {
         try WorkMeter.pass(ExpressionFrame.size(partial))

@@ -188,9 +188,9 @@ struct AccumulatorSpecification: Sendable {
         return count
     }
 
-    /// The paths by which an accumulator orders documents.
-    var orderPaths: [String] {
-        if case .ranked(let order, _, _) = kind { order.fields.map(\.path) } else { [] }
+    /// The fields by which an accumulator orders documents.
+    var order: [SortSpecification.Part] {
+        if case .ranked(let order, _, _) = kind { order.parts } else { [] }
     }
 
     /// Whether it does not matter in which order an accumulator takes its values.

@@ -109,7 +109,7 @@ struct FieldNeeds {
     }
 
     private mutating func need(_ key: ExpressionProgram, _ accumulators: [AccumulatorSpecification]) -> Bool {
-        for path in accumulators.flatMap(\.orderPaths) { need(path) }
+        for part in accumulators.flatMap(\.order) { need(part.path.string) }
         return need(key.node) && accumulators.allSatisfy { need($0.input.node) }
     }
 
@@ -118,7 +118,7 @@ struct FieldNeeds {
         for output in window.outputs {
             need(output.path.head.string)
             guard case .accumulate(let accumulator, _) = output.function else { continue }
-            for path in accumulator.orderPaths { need(path) }
+            for part in accumulator.order { need(part.path.string) }
         }
         let expressions = [window.partitionBy] + window.outputs.map(\.function.input)
         return expressions.allSatisfy { $0.map { need($0.node) } ?? true }
@@ -190,7 +190,7 @@ extension ExpressionNode {
     }
 
     /// The expressions that it is made of.
-    fileprivate var operands: [ExpressionNode] {
+    var operands: [ExpressionNode] {
         switch self {
         case .constant, .root, .field, .variable, .random: []
         case .fieldOf(let node, _), .unary(_, let node), .sortArray(let node, _): [node]

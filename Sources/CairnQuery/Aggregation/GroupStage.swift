@@ -49,6 +49,7 @@ final class GroupRunner: BlockingRunner {
     private let spill: (any SpillStore)?
     private var runs: SpilledRuns<Value>?
     private var merge: RunMerge<Value>?
+    private lazy var batchColumns = GroupColumns(specification)
 
     /// Where the id or an accumulator gets its value from. Trivial, so that no reference is counted for a document.
     private enum Source {
@@ -131,23 +132,71 @@ final class GroupRunner: BlockingRunner {
         let width = columns.count
         // A few accumulators are within what each document counts for.
         if width > 4 { try WorkMeter.pass(4 * width) }
-        let place: Int
         if document.byteCount > 1 << 10 { try WorkMeter.pass(over: id, under: collation) }
-        let key = collation?.folded(id)
-        if let known = places[key ?? id] {
-            place = known
-        } else {
-            place = ids.count
-            let kept = id.compacted()
-            places[key ?? kept] = place
-            ids.append(kept)
-            for column in specification.accumulators { accumulators.append(try column.makeAccumulator(group: id)) }
-            bytes += MemorySize.of(id) + 64 + width * 96
-        }
+        let place = try place(of: id)
         let count = specification.takesCounted ? EqualDocuments.count(of: document) : 1
         let (columns, accumulators) = (columns, accumulators)
         let own = accumulators.span.extracting(place * width..<(place + 1) * width)
         try add(document, found, count, to: own, columns.span)
+        try holdOrSpill()
+    }
+
+    /// Takes the rows of a batch, one accumulator after the other. Groups may be spilled in between, since each
+    /// accumulator merges its partial results by itself.
+    ///
+    /// - Precondition: a ``ColumnPlan`` for this stage has made the batch.
+    func take(_ batch: ColumnBatch) throws(QueryError) {
+        guard let batchColumns else { preconditionFailure("no plan gives batches to this stage") }
+        let groups = try batch.classes(by: batchColumns.id)
+        var known = [Int](repeating: -1, count: groups.count)
+        func place(ofRow row: Int) throws(QueryError) -> Int {
+            if known[groups[row]] < 0 {
+                let id = try specification.id.evaluate(groups.document(row)).flatMap { $0.isNullish ? nil : $0 }
+                try WorkMeter.pass(over: id, under: collation)
+                known[groups[row]] = try self.place(of: id ?? .null)
+            }
+            return known[groups[row]]
+        }
+        func makeRoom() throws(QueryError) {
+            try holdOrSpill()
+            if ids.isEmpty { known = known.map { _ in -1 } }
+        }
+        for (row, _) in groups.members {
+            _ = try place(ofRow: row)
+            try makeRoom()
+        }
+        for (index, column) in specification.accumulators.enumerated() {
+            var values = ClassValues(try batch.classes(by: batchColumns.inputs[index]))
+            let additions =
+                column.isOrderless ? groups.members(dividedBy: values.classes) : batch.rows.map { (Int($0), 1) }
+            for (row, times) in additions {
+                try WorkMeter.count()
+                let group = try place(ofRow: row)
+                let accumulator = accumulators[group * columns.count + index]
+                let before = accumulator.byteCount
+                try accumulator.add(values.value(ofRow: row, by: column.input(of:)), times: times)
+                guard accumulator.byteCount != before else { continue }
+                bytes += accumulator.byteCount - before
+                try makeRoom()
+            }
+        }
+    }
+
+    /// The number of the group with an id, which is made if there is none.
+    @inline(__always)
+    private func place(of id: Value) throws(QueryError) -> Int {
+        let key = collation?.folded(id)
+        if let known = places[key ?? id] { return known }
+        let kept = id.compacted()
+        places[key ?? kept] = ids.count
+        ids.append(kept)
+        for column in specification.accumulators { accumulators.append(try column.makeAccumulator(group: id)) }
+        bytes += MemorySize.of(id) + 64 + columns.count * 96
+        return ids.count - 1
+    }
+
+    @inline(__always)
+    private func holdOrSpill() throws(QueryError) {
         guard bytes <= bytesMax else { return try spillGroups() }
         do throws(QueryError) { try share.hold(bytes) } catch {
             // Others hold what this one may not.

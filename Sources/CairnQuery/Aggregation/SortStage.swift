@@ -34,7 +34,7 @@ final class SortRunner: BlockingRunner {
 /// `$sample`: a reservoir (Vitter's algorithm R), from the query's own seed.
 final class SampleRunner: BlockingRunner {
     private let size: Int
-    private var state: UInt64
+    private var random: SplitMix64
     private var chosen: [Document] = []
     private var seen = 0
     private var position = 0
@@ -44,7 +44,7 @@ final class SampleRunner: BlockingRunner {
 
     init(_ size: Int, seed: UInt64, _ upstream: StageRunner, _ context: QueryContext) {
         self.size = size
-        state = seed
+        random = SplitMix64(state: seed)
         bytesMax = context.memoryBytesMax
         share = MemoryShare(context.memory)
         super.init(upstream)
@@ -56,7 +56,7 @@ final class SampleRunner: BlockingRunner {
             chosen.append(document)
             bytes += document.byteCount + 64
         } else {
-            let place = Int(next() % UInt64(seen))
+            let place = Int(random.next() % UInt64(seen))
             guard place < size else { return }
             bytes += document.byteCount - chosen[place].byteCount
             chosen[place] = document
@@ -66,7 +66,7 @@ final class SampleRunner: BlockingRunner {
     }
 
     override func finishInput() {
-        for index in chosen.indices.dropFirst() { chosen.swapAt(index, Int(next() % UInt64(index + 1))) }
+        for index in chosen.indices.dropFirst() { chosen.swapAt(index, Int(random.next() % UInt64(index + 1))) }
     }
 
     override func letGo() {
@@ -78,14 +78,5 @@ final class SampleRunner: BlockingRunner {
         guard position < chosen.count else { return nil }
         position += 1
         return chosen[position - 1]
-    }
-
-    /// SplitMix64.
-    private func next() -> UInt64 {
-        state &+= 0x9E37_79B9_7F4A_7C15
-        var mixed = state
-        mixed = (mixed ^ (mixed >> 30)) &* 0xBF58_476D_1CE4_E5B9
-        mixed = (mixed ^ (mixed >> 27)) &* 0x94D0_49BB_1331_11EB
-        return mixed ^ (mixed >> 31)
     }
 }

@@ -276,6 +276,16 @@ public final class PipelineExecutor {
 
     public func feed(_ document: Document) { input.feed(document) }
 
+    /// Has the first stage take some documents at once, when it has asked for input.
+    ///
+    /// - Precondition: a ``ColumnPlan`` for the pipeline has made the batch.
+    package func take(_ batch: ColumnBatch) throws(QueryError) {
+        guard let group = runners.first?.runner as? GroupRunner else {
+            preconditionFailure("no plan gives batches to this pipeline")
+        }
+        try group.take(batch)
+    }
+
     /// Says that there are no more.
     public func finishInput() { input.finish() }
 

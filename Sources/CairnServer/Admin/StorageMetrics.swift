@@ -76,7 +76,8 @@ struct StorageMetrics {
         page.add("cairn_block_cache_misses_total", .counter, "Blocks not found in the cache.", shared.cacheMisses)
         page.add("cairn_block_cache_bytes", .gauge, "Bytes in the cache, with those of open tables.", shared.cacheBytes)
         page.add(
-            "cairn_block_cache_pinned_bytes", .gauge, "Bytes of open tables: indexes, filters, range deletions.",
+            "cairn_block_cache_pinned_bytes", .gauge,
+            "Bytes of cached columns, and of open tables' indexes and filters.",
             shared.cachePinnedBytes)
         page.add("cairn_memtable_bytes", .gauge, "Bytes of the memtables of all groups.", shared.sharedMemtableBytes)
         page.add(

@@ -41,6 +41,7 @@ final class NodeStorage: Sendable {
     private let writer: LogWriter
     private let background: ThreadBackgroundExecutor
     private let cache: BlockCache
+    private let columns: ColumnCache
     private let memory: MemoryBudget
     private let compactionRate: RateLimit?
     private let prepared = PreparedTablets()
@@ -83,6 +84,7 @@ final class NodeStorage: Sendable {
         logger.info(
             "block cache", metadata: ["MiB": "\(cacheSize.bytes >> 20)", "reason": "\(cacheSize.reason)"])
         cache = BlockCache(capacityBytes: cacheSize.bytes)
+        columns = ColumnCache(within: cache)
         memory = MemoryBudget(bytesMax: configuration.memoryBytes(cache: cacheSize), cache: cache)
         let rate = configuration.compactionBytesPerSecond
         compactionRate = rate > 0 ? RateLimit(bytesPerSecond: rate) : nil
@@ -231,6 +233,7 @@ final class NodeStorage: Sendable {
         options.spill = spill
         options.queryMemory = shared.queryMemory
         options.joinCache = shared.joinCache
+        options.columnCache = columns
         options.stageMemory = shared.stageMemory
         options.helpers = shared.longQueryHelpers
         return options

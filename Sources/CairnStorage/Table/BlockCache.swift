@@ -69,8 +69,8 @@ public final class BlockCache: Sendable {
         shardShift = UInt64(64 - count.trailingZeroBitCount)
     }
 
-    /// Counts memory that an open table holds on to; negative when it lets go.
-    func pin(_ bytes: Int) { pinned.add(bytes, ordering: .relaxed) }
+    /// Counts memory that an open table or another cache holds on to; negative when it lets go.
+    package func pin(_ bytes: Int) { pinned.add(bytes, ordering: .relaxed) }
 
     private func shard(of key: Key) -> LockedShard {
         shards[Int(key.mixed >> shardShift)]
@@ -161,7 +161,7 @@ public final class BlockCache: Sendable {
     /// How many blocks the fullest shard has: what the longest step under a lock goes by.
     var largestShard: Int { shards.reduce(0) { max($0, $1.shard.withLock { $0.places.count }) } }
 
-    /// Bytes that open tables hold on to: indexes, filters and range deletions.
+    /// Bytes that are no data blocks: indexes, filters and range deletions of open tables, and cached columns.
     public var pinnedBytes: Int { pinned.load(ordering: .relaxed) }
 
     /// Bytes held, with those of open tables.

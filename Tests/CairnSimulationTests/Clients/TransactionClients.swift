@@ -132,7 +132,13 @@ final class TransactionClients {
 
     private func audit(_ session: SimulatedSession, _ done: @escaping () -> Void) {
         let isPlain = random.oneIn(2)
-        session.ask(isPlain ? Self.find(2) : Self.find(2).appending("readConcern", ["level": "snapshot"])) {
+        // A `$group` goes by cached columns, which the late writes of a commit have to take out.
+        let grouping: Document = [
+            "aggregate": .text(Self.collections[2]), "cursor": [:],
+            "pipeline": [["$group": ["_id": "$_id", "balance": ["$sum": "$balance"]]]],
+        ]
+        let command = commits.isMultiple(of: 2) ? Self.find(2) : grouping
+        session.ask(isPlain ? command : command.appending("readConcern", ["level": "snapshot"])) {
             [unowned self] reply in
             reply.map(checkSum)
             done()

@@ -1,0 +1,158 @@
+import CairnBSON
+
+/// Some thousand neighbouring documents as columns, and which of them are still wanted.
+///
+/// No operator is written a second time for batches. Rows that agree in the columns which something looks at form a
+/// class (``RowClasses``), and the code for documents is asked once about each class.
+package struct ColumnBatch {
+    private let columns: [ColumnPath: Column]
+    private let rowCount: Int
+    /// The selection vector, ascending.
+    package private(set) var rows: [UInt16]
+
+    package init(_ columns: [ColumnPath: Column], rowCount: Int) {
+        self.columns = columns
+        self.rowCount = rowCount
+        rows = Array(0..<UInt16(rowCount))
+    }
+
+    /// The wanted rows by what they have in some columns.
+    func classes(by paths: ColumnPaths) throws(QueryError) -> RowClasses {
+        // Those who ask pass over the rows a few times, as this does for each column.
+        try WorkMeter.count(64 + (1 + paths.paths.count) * rows.count >> 3)
+        let columns = paths.paths.map { path in
+            guard let column = self.columns[path] else { preconditionFailure("the plan has left a column out") }
+            return column
+        }
+        return RowClasses(rows, of: rowCount, by: columns)
+    }
+
+    /// Leaves the rows whose class passes a test.
+    mutating func keep(by paths: ColumnPaths, where test: (Document) throws(QueryError) -> Bool) throws(QueryError) {
+        let classes = try classes(by: paths)
+        var passes = [Bool](repeating: false, count: classes.count)
+        for (row, _) in classes.members { passes[classes[row]] = try test(classes.document(row)) }
+        keep(classes, passes)
+    }
+
+    /// - Parameter rows: ascending.
+    mutating func keep(_ rows: [UInt16]) { self.rows = rows }
+
+    /// - Parameter passes: for each class.
+    mutating func keep(_ classes: RowClasses, _ passes: [Bool]) {
+        var kept = 0
+        let all = rows
+        for row in all where passes[classes[Int(row)]] {
+            rows[kept] = row
+            kept += 1
+        }
+        rows.removeLast(rows.count - kept)
+    }
+}
+
+/// Some rows of a batch, divided by what they have in some columns.
+struct RowClasses {
+    private let rows: [UInt16]
+    private var columns: [Column]
+    /// The class of each row of the batch; it means nothing for one that is not among `rows`.
+    private var codes: [UInt16]
+    /// All classes are below this. Some may be empty.
+    private(set) var count: Int
+
+    fileprivate init(_ rows: [UInt16], of rowCount: Int, by columns: [Column]) {
+        self.rows = rows
+        self.columns = columns
+        codes = columns.first?.codes ?? [UInt16](repeating: 0, count: rowCount)
+        count = columns.first?.entryCount ?? 1
+        for column in columns.dropFirst() { divide(by: column.codes, count: column.entryCount) }
+    }
+
+    subscript(row: Int) -> Int { Int(codes[row]) }
+
+    /// The first row of each class and how many it has, in the order of these rows.
+    var members: [(row: Int, count: Int)] {
+        var counts = [Int32](repeating: 0, count: count)
+        var firsts: [Int] = []
+        for row in rows {
+            let code = self[Int(row)]
+            if counts[code] == 0 { firsts.append(Int(row)) }
+            counts[code] += 1
+        }
+        return firsts.map { ($0, Int(counts[self[$0]])) }
+    }
+
+    /// As ``members`` for the rows that are in one class here and in one of `other`.
+    func members(dividedBy other: RowClasses) -> [(row: Int, count: Int)] {
+        var both = self
+        both.divide(by: other.codes, count: other.count)
+        return both.members
+    }
+
+    /// A document that has of the row what the columns have.
+    func document(_ row: Int) throws(QueryError) -> Document {
+        let document: Document
+        if columns.count == 1 {
+            document = columns[0].entry(ofRow: row)
+        } else {
+            var builder = DocumentBuilder()
+            for column in columns { builder.append(elementsOf: column.entry(ofRow: row)) }
+            document = builder.finish()
+        }
+        try WorkMeter.count(4 + 2 * columns.count + document.byteCount >> 6)
+        return document
+    }
+
+    /// Takes the rows class by class, and numbers the other codes that it meets in each. O(rows), with no hashing.
+    private mutating func divide(by others: [UInt16], count otherCount: Int) {
+        guard otherCount > 1 else { return }
+        var heads = [Int16](repeating: -1, count: count)
+        var links = [Int16](repeating: -1, count: codes.count)
+        for row in rows {
+            let code = self[Int(row)]
+            links[Int(row)] = heads[code]
+            heads[code] = Int16(row)
+        }
+        // The new class that each other code has had last. It counts if it was made for the class at hand.
+        var latest = [Int16](repeating: -1, count: otherCount)
+        var divided = [UInt16](repeating: 0, count: codes.count)
+        var made: Int16 = 0
+        for head in heads {
+            let first = made
+            var row = Int(head)
+            while row >= 0 {
+                let other = Int(others[row])
+                if latest[other] < first {
+                    latest[other] = made
+                    made += 1
+                }
+                divided[row] = UInt16(latest[other])
+                row = Int(links[row])
+            }
+        }
+        (codes, count) = (divided, Int(made))
+    }
+}
+
+/// What an expression gives for each class of rows, computed when the first of them asks.
+struct ClassValues {
+    /// A larger value is computed for each row, so that a batch holds little.
+    private static let keptBytesMax = 256
+
+    let classes: RowClasses
+    private var values: [Value??]
+
+    init(_ classes: RowClasses) {
+        self.classes = classes
+        values = Array(repeating: .none, count: classes.count)
+    }
+
+    @inline(__always)
+    mutating func value(ofRow row: Int, by evaluate: (Document) throws(QueryError) -> Value?) throws(QueryError)
+        -> Value?
+    {
+        if let known = values[classes[row]] { return known }
+        let value = try evaluate(classes.document(row))
+        if ExpressionFrame.size(value) <= Self.keptBytesMax { values[classes[row]] = .some(value) }
+        return value
+    }
+}
