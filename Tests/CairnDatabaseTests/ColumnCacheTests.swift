@@ -13,14 +13,16 @@ import Testing
 @Suite struct ColumnCacheTests {
     private typealias Question = (operation: GroupOperation, body: Document)
 
-    private func group(_ cache: ColumnCache, layout: RecordLayout = .byBirth) throws -> TestGroup {
+    private func group(_ cache: ColumnCache, layout: RecordLayout = .byBirth, indexes: [IndexDescriptor] = []) throws
+        -> TestGroup
+    {
         var options = GroupDatabaseOptions()
         options.columnCache = cache
         var engineOptions = EngineOptions()
         // Stretches end where blocks do.
         engineOptions.blockBytes = 1 << 10
         let group = try TestGroup(options: options, engineOptions: engineOptions)
-        try group.start(layout: layout)
+        try group.start(indexes, layout: layout)
         // Without a level no totals are kept.
         group.database.record(Level.known.upperBound)
         return group
@@ -97,6 +99,15 @@ import Testing
             "r": .document(Document([(accumulator, input)])),
             "t": ["$topN": ["n": 2, "sortBy": .document(Document([(path(), Value.int32(1))])), "output": field()]],
         ]
+        let changes: [Document] = [
+            ["$unwind": ["path": field(), "preserveNullAndEmptyArrays": true, "includeArrayIndex": "c"]],
+            ["$unwind": field()], ["$set": .document(Document([(path(), field())]))], ["$unset": Value(path())],
+            ["$project": ["a": ["x": 1], "b": 1, "n": ["$type": field()]]], ["$match": .document(condition())],
+            ["$replaceWith": ["a": field(), "b": ["x": field()]]],
+        ]
+        let orderless: Document = [
+            "_id": field(), "n": ["$sum": 1], "mean": ["$avg": field()], "set": ["$addToSet": field()],
+        ]
         var sort = Document([(path(), pick([Value.int32(1), .int32(-1)]))])
         for _ in 0..<pick([0, 1, 2]) { sort.set(path(), 1) }
         let (skip, limit) = (Value(pick([0, 0, 3])), Value(pick([1, 5, 60])))
@@ -109,6 +120,8 @@ import Testing
             aggregate(["$match": .document(filter)], ["$group": .document(group)]),
             aggregate(["$match": .document(filter)], ["$sort": .document(sort)], ["$limit": limit]),
             aggregate(["$match": .document(filter)], ["$unwind": "$a"], ["$count": "n"]),
+            aggregate(["$match": .document(filter)], pick(changes), ["$group": .document(orderless)]),
+            aggregate(pick(changes), pick(changes), ["$group": .document(orderless)]),
         ])
         if pick([true, false, false]) { question.body.set("collation", ["locale": "en", "strength": 2]) }
         return question
@@ -146,8 +159,8 @@ import Testing
 
     private static let sums = aggregate(["$group": ["_id": "$few", "sum": ["$sum": "$n"]]])
 
-    private func filled(_ cache: ColumnCache, count: Int = 4_000) throws -> TestGroup {
-        let group = try group(cache)
+    private func filled(_ cache: ColumnCache, count: Int = 4_000, indexes: [IndexDescriptor] = []) throws -> TestGroup {
+        let group = try group(cache, indexes: indexes)
         for start in stride(from: 0, to: count, by: 500) {
             let documents: [Document] = (start..<start + 500).map {
                 ["_id": Value($0), "few": Value($0 % 3), "n": Value($0 % 10), "text": Value("\($0)")]
@@ -158,35 +171,50 @@ import Testing
         return group
     }
 
-    private func stretchesLacking(_ name: BSONString, in group: TestGroup) throws -> (lacking: Int, all: Int) {
-        let cache = group.options.columnCache
-        let layout = try cache.layout(of: try #require(group.database.catalog[TestGroup.collection]), in: group.engine)
-        return (cache.stretchesLacking([ColumnPath([name])], in: layout), layout.stretches.count)
+    /// Of 32.
+    private func stretchesLacking(_ name: BSONString, in group: TestGroup) throws -> Int {
+        let collection = try #require(group.database.catalog[TestGroup.collection])
+        return Int(32 * group.options.columnCache.uncachedShare(of: [ColumnPath([name])], collection, in: group.engine))
     }
 
     @Test func aWriteTakesOutItsOwnStretchAlone() throws {
         let group = try filled(ColumnCache())
         let before = try answer(Self.sums, in: group)
-        #expect(try stretchesLacking("n", in: group) == (0, 32))
+        #expect(try stretchesLacking("n", in: group) == 0)
         try group.update(["_id": 2_000], ["$inc": ["n": 1]])
         try group.insert(["_id": 9_000, "few": 0, "n": 5])
-        #expect(try stretchesLacking("n", in: group) == (2, 32))
+        #expect(try stretchesLacking("n", in: group) == 2)
         let after = try answer(Self.sums, in: group)
         #expect(try after != before && after == answer(Self.sums, in: group, byDocuments: true))
-        #expect(try stretchesLacking("n", in: group) == (0, 32))
+        #expect(try stretchesLacking("n", in: group) == 0)
     }
 
     @Test func aScanOfMoreThanFitsKeepsItsBeginningAndTakesTheRoomFromBlocks() throws {
         let blocks = BlockCache(capacityBytes: 120_000)
         let group = try filled(ColumnCache(within: blocks))
         _ = try answer(Self.sums, in: group)
-        let first = try stretchesLacking("n", in: group).lacking
+        let first = try stretchesLacking("n", in: group)
         _ = try answer(Self.sums, in: group)
-        #expect(try (1..<32).contains(first) && stretchesLacking("n", in: group).lacking == first)
+        #expect(try (1..<32).contains(first) && stretchesLacking("n", in: group) == first)
         #expect((20_000...30_000).contains(blocks.pinnedBytes))
         // Columns that nobody asks for make room.
         _ = try answer((.count, ["query": ["text": "7"]]), in: group)
-        #expect(try stretchesLacking("n", in: group).lacking == 32 && stretchesLacking("text", in: group).lacking < 32)
+        #expect(try stretchesLacking("n", in: group) == 32 && stretchesLacking("text", in: group) < 32)
+    }
+
+    @Test func anIndexIsLeftForColumnsOnceTheyAreCached() throws {
+        let group = try filled(ColumnCache(), count: 48_000, indexes: [.on(1, ["n": 1])])
+        let stages: Value = [["$match": ["n": ["$lt": 2]]], ["$group": ["_id": "$few", "n": ["$sum": 1]]]]
+        func scans() throws -> Bool {
+            let body: Document = ["command": ["aggregate": ["pipeline": stages]], "verbosity": "queryPlanner"]
+            let first = try answer((.explain, body), in: group)[0]["stages"]?.asArray?[0]
+            let path = ["$cursor", "queryPlanner", "winningPlan", "stage"]
+            return try #require(path.reduce(first) { $0?.asDocument?[$1] }) == "COLLSCAN"
+        }
+        let byIndex = try answer((.aggregate, ["pipeline": stages]), in: group)
+        #expect(try !scans())
+        _ = try answer(Self.sums, in: group)
+        #expect(try scans() && answer((.aggregate, ["pipeline": stages]), in: group) == byIndex)
     }
 
     @Test func aColumnOfLongValuesIsLeftToTheDocuments() throws {

@@ -93,7 +93,7 @@ def test_distinct_of_arrays_skips_and_loses_no_value(twins, nulls):
     assert len(twins.agree(lambda collection: collection.distinct("a"))) == 6 + len(nulls)
     for key, query in [("a", {"a": 2}), ("b", {"a": 1}), ("b", {}), ("a.k", {}), ("a.0", {})]:
         twins.agree(lambda collection, key=key, query=query: collection.distinct(key, query))
-    assert twins.examined(distinct="indexed", key="a")[1] < 1_000
+    assert twins.examined(distinct="indexed", key="a")[1] < 60
 
 
 def test_counts_and_skips_by_keys_meet_each_document_once(twins):

@@ -136,17 +136,20 @@ public final class ColumnCache: Sendable {
         }
     }
 
-    /// How many stretches a scan of some columns would have to read.
-    func stretchesLacking(_ paths: [ColumnPath], in layout: ScanLayout) -> Int {
+    /// The share of a collection's stretches that a scan of some columns would have to read.
+    func uncachedShare(of paths: [ColumnPath], _ collection: CollectionState, in engine: Engine) -> Double {
         contents.withLock { contents in
-            guard let entry = contents.source(of: layout).flatMap({ contents.entries[$0] }) else {
-                return layout.stretches.count
-            }
-            return entry.stretches.indices.count { place in
+            guard let entry = contents.entries[Source(engine: ObjectIdentifier(engine), collection: collection.id)],
+                entry.layout.epoch == collection.epoch
+            else { return 1 }
+            let lacking = entry.stretches.indices.count { place in
                 let (version, segments) = entry.stretches[place]
-                guard version == layout.watch.lastChange(ofPart: place), let last = segments.last else { return true }
+                guard version == entry.layout.watch.lastChange(ofPart: place), let last = segments.last else {
+                    return true
+                }
                 return !paths.allSatisfy { last.columns[$0] != nil }
             }
+            return Double(lacking) / Double(entry.stretches.count)
         }
     }
 

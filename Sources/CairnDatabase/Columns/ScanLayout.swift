@@ -38,9 +38,6 @@ final class ScanLayout: Sendable {
         return max(now.all - entries.all, now.last - entries.last) > entries.all / 4
     }
 
-    /// About how many documents a stretch has.
-    var entriesOfStretch: Int { entries.all / stretches.count }
-
     private static func entries(of stretches: [KeyRange], in engine: Engine) throws -> (all: Int, last: Int) {
         let last = stretches[stretches.count - 1]
         return (

@@ -12,6 +12,8 @@ struct WholeScan: Sendable {
     let layout: ScanLayout
     private let cache: ColumnCache
     private let collection: CollectionState
+    /// An estimate.
+    private let documents: Int
 
     /// Nil for a stream that does anything else.
     ///
@@ -34,7 +36,7 @@ struct WholeScan: Sendable {
             if stream.readsEverything { try Self.expect(documents: documents * max(1, stream.source.parts.count)) }
             return nil
         }
-        (cache, collection) = (query.options.columnCache, query.collection)
+        (cache, collection, self.documents) = (query.options.columnCache, query.collection, documents)
         layout = try cache.layout(of: collection, in: query.engine)
     }
 
@@ -44,16 +46,27 @@ struct WholeScan: Sendable {
     /// - Throws: what ends a run that has too few steps left for the documents that it would have to read. So a long
     ///   scan begins where it can go on, and with all threads.
     func prepare(_ stream: QueryStream, for consumer: ColumnPlan.Consumer, stretch: Int? = nil) throws {
-        var unread = layout.stretches.count
+        var unread = 1.0
         if stream.source.view.isFixed, let plan = ColumnPlan(stream.filter, for: consumer),
             cache.use(plan.paths, in: layout)
         {
-            if stretch == nil { unread = cache.stretchesLacking(plan.paths, in: layout) }
+            if stretch == nil {
+                unread = cache.uncachedShare(of: plan.paths, collection, in: stream.source.view.engine)
+            }
             stream.source.columns = ColumnScan(
                 plan, stretches: stretch.map { $0..<$0 + 1 } ?? layout.stretches.indices, of: layout, in: cache,
                 collection: collection, view: stream.source.view)
         }
-        if stretch == nil, stream.readsEverything { try Self.expect(documents: unread * layout.entriesOfStretch) }
+        if stretch == nil, stream.readsEverything { try Self.expect(documents: Int(unread * Double(documents))) }
+    }
+
+    /// See ``Planner/uncachedShare``.
+    static func uncachedShare(of query: Query, _ filter: Filter, _ pipeline: Pipeline) -> Double? {
+        guard query.documentsMax == nil, query.overlay == nil, query.joint.isEmpty,
+            query.collection.cappedLimits == nil,
+            let plan = ColumnPlan(filter, for: .pipeline(pipeline)), plan.givesBatches
+        else { return nil }
+        return query.options.columnCache.uncachedShare(of: plan.paths, query.collection, in: query.engine)
     }
 
     private static func expect(documents: Int) throws {

@@ -17,6 +17,8 @@ enum EntryValue {
         case int32 = 3
         case int64 = 4
         case double = 5
+        /// The key has undefined. Only the first field has this form, and the entry then tells nothing else.
+        case emptyArray = 6
 
         /// - Parameter value: as the document has it.
         init(of value: Value, in collation: @autoclosure () -> Collation?) {
@@ -75,6 +77,16 @@ enum EntryValue {
         guard tellsAny else { return [] }
         if !isInOrder { appendOrder(of: fields, to: &bytes) }
         return bytes
+    }
+
+    /// The value of the entries that `index` has of a document with arrays.
+    ///
+    /// - Parameter record: the key of the document's record. One without a birth may be changed by a leader of an
+    ///   older level, which would leave a value as it is when the key stays.
+    static func make(_ index: IndexState, spreading document: Document, record: [UInt8]) -> [UInt8] {
+        guard index.extractor.wildcard == nil, KeySpace.birth(ofRecord: record[...]) != nil else { return [] }
+        let first = index.routes[0].reduce(Value?.some(.document(document))) { $0?.asDocument?[$1] }
+        return first?.asArray?.isEmpty == true ? [Form.emptyArray.rawValue] : []
     }
 
     /// Appends the numbers of the fields in the order in which the document has them.

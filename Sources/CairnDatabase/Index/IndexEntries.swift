@@ -40,9 +40,10 @@ extension IndexState {
                 return key
             }
             keys.sort { ByteOrder.compare($0, $1[...]) < 0 }
+            let value = EntryValue.make(self, spreading: document, record: record)
             var last: [UInt8]?
             for key in keys where key != last {
-                entries.append(IndexEntry(key: key, value: []))
+                entries.append(IndexEntry(key: key, value: value))
                 last = key
             }
             return isMultikey || keys.contains { $0.count > StoredValue.bytesMax }

@@ -21,6 +21,8 @@ struct Planner {
     var collation: Collation?
     /// Over how many groups the plan will run. The view shows one of them, which gives its share of a limit.
     var groupCount = 1
+    /// The share of the documents that a scan would have to read, beside cached columns; nil unless columns answer all.
+    var uncachedShare: () -> Double? = { nil }
 
     func plan(
         _ filter: Filter, sort: SortSpecification?, limit: Int? = nil, hint: Value?, window: KeyWindow? = nil
@@ -64,8 +66,7 @@ struct Planner {
         }
         let (best, shape) = try remembered(candidates, filter, sort, limit: limit.map { ($0 - 1) / groupCount + 1 })
         var winner = candidates.remove(at: best).plan
-        if sort == nil, limit == nil, let needs, needs.ignoresOrder, needs.fetches(by: winner), isSlowerThanScan(winner)
-        {
+        if sort == nil, limit == nil, let needs, needs.ignoresOrder, try isSlowerThanScan(winner, needs) {
             let scan = Plan(access: .collection(descending: false), providesSort: true)
             return PlanChoice(winner: scan, rejected: [winner] + candidates.map(\.plan))
         }
@@ -143,12 +144,18 @@ struct Planner {
         return max(entries, Double(bounds.ranges.count)) * Self.lookupCost < documents
     }
 
-    private func isSlowerThanScan(_ plan: Plan) -> Bool {
+    private func isSlowerThanScan(_ plan: Plan, _ needs: QueryNeeds) throws -> Bool {
         if case .index(let index, _, _) = plan.access, index.isClustered { return false }
+        guard needs.makesDocuments(by: plan) else { return false }
         guard let entries = try? view.estimateEntries(of: plan.access), entries > Self.comparedEntriesMin,
             let documents = estimatedDocuments
         else { return false }
-        return entries * Self.lookupCost > documents
+        let cost = entries * Self.lookupCost
+        let fetches = needs.covering(by: plan) == nil
+        if fetches, cost > documents { return true }
+        guard let share = uncachedShare(), cost > documents * (share + Self.cachedRowCost) else { return false }
+        // Entries that cover the query are as quickly read however large the documents are.
+        return try fetches || share == 0 || !hasLargeDocuments()
     }
 
     /// Nil while the sizes of the tables are not in memory.
@@ -161,8 +168,11 @@ struct Planner {
     /// An estimate of fewer entries, some data blocks, is too rough to give an index up for.
     private static let comparedEntriesMin = 4_096.0
 
-    /// To look up the document of an index entry takes so many times what it takes to come upon the next document.
+    /// To look up the document of an index entry, or to make one of it, takes so many times what it takes to come upon
+    /// the next document.
     private static let lookupCost = 4.0
+    /// And a row of cached columns.
+    private static let cachedRowCost = 1.0 / 16
 
     /// A way for each branch of an `$or` that every document in the answer satisfies, when each of them has one.
     private func union(_ filter: Filter, _ sort: SortSpecification?) throws -> Candidate? {

@@ -40,8 +40,6 @@ struct QueryNeeds {
         return SkipScan.Runs(fields: Array(index.descending[...field]), choice: representative.choice)
     }
 
-    /// Whether the plan looks up the document of each entry.
-    func fetches(by plan: Plan) -> Bool {
-        !(plan.isExact && shown?.isEmpty == true) && covering(by: plan) == nil && runs(by: plan) == nil
-    }
+    /// Whether the plan looks up or makes a document for each entry.
+    func makesDocuments(by plan: Plan) -> Bool { !(plan.isExact && shown?.isEmpty == true) && runs(by: plan) == nil }
 }

@@ -192,7 +192,8 @@ extension Query {
             ignoresOrder: leading.afterMatch.ignoresInputOrder)
         let parts = parts(seenAs: view)
         let choice = try Planner(
-            collection: collection, view: view, collation: context.collation, groupCount: max(1, parts.count)
+            collection: collection, view: view, collation: context.collation, groupCount: max(1, parts.count),
+            uncachedShare: { WholeScan.uncachedShare(of: self, leading.filter, leading.afterMatch) }
         )
         .choose(leading.filter, sort: leading.sort, limit: leading.limit, hint: arguments.hint, needs: needs)
         var rest = leading.sort != nil && choice.winner.providesSort ? leading.afterSort : leading.afterMatch

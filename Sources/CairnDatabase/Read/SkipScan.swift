@@ -54,7 +54,7 @@ final class SkipScan {
                 // Null is also the key of what is missing, and undefined that of an empty array.
                 let form = EntryValue.form(at: runs.fields.count, in: cursor.value)
                 isConclusive = form != .untold || !isNullish
-                if form != .missing { return cursor }
+                if form != .missing, form != .emptyArray { return cursor }
                 try view.limit?.count()
             }
         }

@@ -50,6 +50,8 @@ final class GroupRunner: BlockingRunner {
     private var runs: SpilledRuns<Value>?
     private var merge: RunMerge<Value>?
     private lazy var batchColumns = GroupColumns(specification)
+    /// For how many documents each of the next ones stands.
+    var weight = 1
 
     /// Where the id or an accumulator gets its value from. Trivial, so that no reference is counted for a document.
     private enum Source {
@@ -134,7 +136,7 @@ final class GroupRunner: BlockingRunner {
         if width > 4 { try WorkMeter.pass(4 * width) }
         if document.byteCount > 1 << 10 { try WorkMeter.pass(over: id, under: collation) }
         let place = try place(of: id)
-        let count = specification.takesCounted ? EqualDocuments.count(of: document) : 1
+        let count = specification.takesCounted ? EqualDocuments.count(of: document) : weight
         let (columns, accumulators) = (columns, accumulators)
         let own = accumulators.span.extracting(place * width..<(place + 1) * width)
         try add(document, found, count, to: own, columns.span)

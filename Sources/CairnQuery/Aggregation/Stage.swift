@@ -276,14 +276,21 @@ public final class PipelineExecutor {
 
     public func feed(_ document: Document) { input.feed(document) }
 
-    /// Has the first stage take some documents at once, when it has asked for input.
+    /// Has the first `$group` take some documents at once, when the pipeline has asked for input.
     ///
     /// - Precondition: a ``ColumnPlan`` for the pipeline has made the batch.
     package func take(_ batch: ColumnBatch) throws(QueryError) {
-        guard let group = runners.first?.runner as? GroupRunner else {
+        guard let group = runners.lazy.compactMap({ $0.runner as? GroupRunner }).first else {
             preconditionFailure("no plan gives batches to this pipeline")
         }
-        try group.take(batch)
+        guard let paths = batch.weighted else { return try group.take(batch) }
+        let classes = try batch.classes(by: paths)
+        defer { group.weight = 1 }
+        for (row, count) in classes.members {
+            group.weight = count
+            input.feed(try classes.document(row))
+            _ = try group.poll()
+        }
     }
 
     /// Says that there are no more.

@@ -9,6 +9,8 @@ package struct ColumnBatch {
     private let rowCount: Int
     /// The selection vector, ascending.
     package private(set) var rows: [UInt16]
+    /// Set where a pipeline takes one document of each class by these columns, with the number of its rows.
+    var weighted: ColumnPaths?
 
     package init(_ columns: [ColumnPath: Column], rowCount: Int) {
         self.columns = columns

@@ -19,9 +19,57 @@ struct ColumnPaths: Sendable {
         self.init { own in own.add(accumulator.input.node) && accumulator.order.allSatisfy { own.add($0.path) } }
     }
 
-    private mutating func add(_ path: FieldPath) -> Bool {
-        let names = path.components.map(\.name)
-        guard let place = paths.firstIndex(where: { $0.names[0] == path.head }) else {
+    /// Of stages that change documents one by one and end in a `$group` to which their order makes no difference. One
+    /// document of each class can go through these for all its rows.
+    init?(upToGroupOf steps: [Pipeline.Step]) {
+        guard let end = steps.firstIndex(where: \.stage.drainsInput), case .group(let group) = steps[end].stage,
+            group.isOrderless, let columns = GroupColumns(group)
+        else { return nil }
+        self.init { own in
+            ([columns.id] + columns.inputs).flatMap(\.paths).allSatisfy { own.add($0.names) }
+                && steps[..<end].reversed().allSatisfy { own.pass(backThrough: $0.stage) }
+        }
+    }
+
+    /// Turns what is needed of a stage's results into what is needed of its input.
+    private mutating func pass(backThrough stage: Stage) -> Bool {
+        switch stage {
+        case .match(let filter): return add(filter.node)
+        case .unwind(let unwind): return add(unwind.path)
+        case .transform(.replaceRoot(let expression, _)):
+            paths = []
+            return add(expression.node)
+        case .transform(.tree(let tree)): return pass(backThrough: tree)
+        case .transform(.project(let projection)): return projection.tree.map { pass(backThrough: $0) } ?? true
+        default: return false
+        }
+    }
+
+    private mutating func pass(backThrough tree: ProjectionTree) -> Bool {
+        for (name, node) in zip(tree.names, tree.nodes) {
+            if case .value = node { paths.removeAll { $0.names[0] == name } }
+        }
+        return zip(tree.names, tree.nodes).allSatisfy { name, node in
+            // How often an expression within a field is evaluated depends on the arrays there.
+            if case .tree(let inner) = node, inner.computes, !add([name]) { return false }
+            return add(node)
+        }
+    }
+
+    /// Also of expressions whose values nobody looks at, since they may fail.
+    private mutating func add(_ node: ProjectionTree.Node) -> Bool {
+        switch node {
+        case .include, .exclude: true
+        case .value(let expression): add(expression.node)
+        case .tree(let inner): inner.nodes.allSatisfy { add($0) }
+        case .slice, .elementMatch: false
+        }
+    }
+
+    private mutating func add(_ path: FieldPath) -> Bool { add(path.components.map(\.name)) }
+
+    private mutating func add(_ names: [BSONString]) -> Bool {
+        guard let place = paths.firstIndex(where: { $0.names[0] == names[0] }) else {
             paths.append(ColumnPath(names))
             return paths.count <= FieldFinder.namesMax
         }

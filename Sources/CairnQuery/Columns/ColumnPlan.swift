@@ -21,6 +21,7 @@ package struct ColumnPlan {
     private var conditions: [(node: FilterNode, paths: ColumnPaths)] = []
     private var threshold: TopKThreshold?
     private var sample: RowSample?
+    private var weighted: ColumnPaths?
 
     /// Nil where columns cannot tell what matches, or where there is nothing for them to do.
     package init?(_ filter: Filter, for consumer: Consumer) {
@@ -45,7 +46,9 @@ package struct ColumnPlan {
             switch pipeline.steps.first?.stage {
             case .group(let group)?: givesBatches = GroupColumns(group).map { need([$0.id] + $0.inputs) } ?? false
             case .sort(let order, let limit?)?: plan(for: .topK(order, limit))
-            default: break
+            default:
+                weighted = ColumnPaths(upToGroupOf: pipeline.steps).flatMap { need([$0]) ? $0 : nil }
+                givesBatches = weighted != nil
             }
         }
     }
@@ -68,5 +71,6 @@ package struct ColumnPlan {
         }
         try threshold?.prune(&batch)
         sample?.prune(&batch)
+        batch.weighted = weighted
     }
 }
