@@ -1,6 +1,12 @@
 /// Random numbers from a query's seed (Steele, Lea and Flood, *Fast Splittable Pseudorandom Number Generators*, 2014).
 struct SplitMix64: RandomNumberGenerator {
-    var state: UInt64
+    private var state: UInt64
+
+    /// Seeds that are some steps apart, as those of neighbouring milliseconds are, would give the same numbers.
+    init(seed: UInt64) {
+        state = seed
+        state = next()
+    }
 
     mutating func next() -> UInt64 {
         state &+= 0x9E37_79B9_7F4A_7C15

@@ -44,7 +44,7 @@ final class SampleRunner: BlockingRunner {
 
     init(_ size: Int, seed: UInt64, _ upstream: StageRunner, _ context: QueryContext) {
         self.size = size
-        random = SplitMix64(state: seed)
+        random = SplitMix64(seed: seed)
         bytesMax = context.memoryBytesMax
         share = MemoryShare(context.memory)
         super.init(upstream)

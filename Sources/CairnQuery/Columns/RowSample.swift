@@ -18,7 +18,7 @@ package struct RowSample {
             size <= count / Self.shareMax
         else { return nil }
         try WorkMeter.count(8 * size)
-        var random = SplitMix64(state: pipeline.context.randomSeed)
+        var random = SplitMix64(seed: pipeline.context.randomSeed)
         var drawn: Set<Int> = []
         while drawn.count < size { drawn.insert(Int.random(in: 0..<count, using: &random)) }
         places = drawn.sorted()[...]
