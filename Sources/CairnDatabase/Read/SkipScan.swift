@@ -38,6 +38,12 @@ final class SkipScan {
     func next(in view: ReadView) throws -> RangeCursor? {
         if let backward, !isRunDone, try backward.next() { return backward }
         while let (cursor, range) = try advance(in: view) {
+            if runs.choice == .anyWithValue, lacksValue(cursor) {
+                // What is left of a run that is done lies behind it.
+                isRunDone = false
+                try view.limit?.count()
+                continue
+            }
             let key = cursor.key
             guard let end = StoredValue.end(ofValuesIn: key.dropFirst(KeySpace.prefixBytes), descending: runs.fields)
             else { throw DatabaseError(.corruption, "an index entry does not decode") }
@@ -51,11 +57,8 @@ final class SkipScan {
                 backward = cursor
                 if try cursor.next() { return cursor }
             case .anyWithValue:
-                // Null is also the key of what is missing, and undefined that of an empty array.
-                let form = EntryValue.form(at: runs.fields.count, in: cursor.value)
-                isConclusive = form != .untold || !isNullish
-                if form != .missing, form != .emptyArray { return cursor }
-                try view.limit?.count()
+                isConclusive = EntryValue.form(at: runs.fields.count, in: cursor.value) != .untold || !isNullish
+                return cursor
             }
         }
         return nil
@@ -67,6 +70,12 @@ final class SkipScan {
     func allowDisk() {
         forward?.cursor.allowDisk()
         backward?.allowDisk()
+    }
+
+    /// Null is also the key of what is missing, and undefined that of an empty array.
+    private func lacksValue(_ cursor: RangeCursor) -> Bool {
+        let form = EntryValue.form(at: runs.fields.count, in: cursor.value)
+        return form == .missing || form == .emptyArray
     }
 
     private var successor: [UInt8] { ByteOrder.successor(ofPrefix: prefix) ?? [] }

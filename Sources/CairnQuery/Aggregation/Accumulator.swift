@@ -78,7 +78,8 @@ struct ExactSum {
 
     private var double: Double {
         if let special { return special }
-        return Double(whole) + (high + low)
+        // The conversion of 128 bits is generic, and takes far longer.
+        return (Int64(exactly: whole).map { Double($0) } ?? Double(whole)) + (high + low)
     }
 
     var value: Value {

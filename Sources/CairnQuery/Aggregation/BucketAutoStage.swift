@@ -16,9 +16,10 @@ final class BucketAutoRunner: BlockingRunner {
     private let bytesMax: Int
     private let share: MemoryShare
     private let collation: Collation?
-    /// The key is the value under the collation.
-    private var entries: [(value: Value, key: Value, number: Int, document: Document)] = []
-    private var bytes = 0
+    /// By their values under the collation.
+    private var entries = SortBuffer()
+    /// In the order of their coming.
+    private var values: [Value] = []
     private var results: [Document] = []
     private var position = 0
 
@@ -32,8 +33,9 @@ final class BucketAutoRunner: BlockingRunner {
     override func take(_ document: Document) throws(QueryError) {
         let value = try specification.groupBy.evaluate(document) ?? .null
         if specification.granularity != nil { try Self.checkNumber(value) }
-        entries.append((value, try value.meteredKey(under: collation), entries.count, document))
-        bytes += document.byteCount + 128
+        entries.append(document, key: KeyEncoding.encode(try value.meteredKey(under: collation))[...], rankCount: 0)
+        values.append(value)
+        let bytes = entries.bytes + values.count * MemoryLayout<Value>.stride
         if bytes > bytesMax { throw Self.memoryExceeded("$bucketAuto", bytesMax) }
         try share.hold(bytes)
     }
@@ -73,10 +75,7 @@ final class BucketAutoRunner: BlockingRunner {
     }
 
     private func buckets() throws(QueryError) -> [Document] {
-        try entries.meteredSort { left, right in
-            let order = Value.compare(left.key, right.key)
-            return order != 0 ? order < 0 : left.number < right.number
-        }
+        try entries.sort(limit: nil)
         let size = max(1, Int((Double(entries.count) / Double(specification.buckets)).rounded()))
         var documents: [Document] = []
         var start = 0
@@ -88,30 +87,32 @@ final class BucketAutoRunner: BlockingRunner {
             let upper: Value
             if let granularity = specification.granularity {
                 (upper, end) = boundary(granularity, from: end)
-                lower = former ?? rounded(entries[start].value, granularity.roundedDown)
+                lower = former ?? rounded(value(at: start), granularity.roundedDown)
             } else {
-                while end < entries.count, entries[end].key == entries[end - 1].key { end += 1 }
-                lower = entries[start].value
-                upper = end < entries.count ? entries[end].value : entries[end - 1].value
+                while end < entries.count, entries.key(at: end) == entries.key(at: end - 1) { end += 1 }
+                lower = value(at: start)
+                upper = end < entries.count ? value(at: end) : value(at: end - 1)
             }
             documents.append(try bucket(start..<end, lower, upper))
             former = upper
             start = end
         }
-        entries = []
+        (entries, values) = (SortBuffer(), [])
         return documents
     }
+
+    private func value(at index: Int) -> Value { values[entries.number(at: index)] }
 
     /// The boundary after the documents before `end`, and where the documents below it end.
     private func boundary(_ granularity: Granularity, from end: Int) -> (upper: Value, end: Int) {
         var end = end
-        var upper = rounded(entries[end - 1].value, granularity.roundedUp)
+        var upper = rounded(value(at: end - 1), granularity.roundedUp)
         if Value.compare(upper, 0) == 0 {
             // Nothing lies between 0 and the next number: all zeros, up to what comes after them.
-            while end < entries.count, Value.compare(entries[end].value, 0) == 0 { end += 1 }
-            if end < entries.count { upper = rounded(entries[end].value, granularity.roundedDown) }
+            while end < entries.count, Value.compare(value(at: end), 0) == 0 { end += 1 }
+            if end < entries.count { upper = rounded(value(at: end), granularity.roundedDown) }
         }
-        while end < entries.count, Value.compare(entries[end].value, upper) < 0 { end += 1 }
+        while end < entries.count, Value.compare(value(at: end), upper) < 0 { end += 1 }
         return (upper, end)
     }
 
@@ -130,13 +131,13 @@ final class BucketAutoRunner: BlockingRunner {
         }
         try WorkMeter.count(range.count * 4)
         // Accumulators take the documents in the order in which they came.
-        var places = Array(range)
-        try places.meteredSort { entries[$0].number < entries[$1].number }
-        for index in places {
+        var places = range.map { (number: entries.number(at: $0), index: $0) }
+        try places.meteredSort(steps: 1) { $0.number < $1.number }
+        for (_, index) in places {
             try WorkMeter.pass(8 * accumulators.count)
             var held = 0
             for (accumulator, specification) in zip(accumulators, specification.accumulators) {
-                try accumulator.add(try specification.input(of: entries[index].document))
+                try accumulator.add(try specification.input(of: entries.document(at: index)))
                 held += accumulator.byteCount
                 // A set of small values takes several times the bytes of its result.
                 try Pipeline.check(byteCount: held / 8, madeBy: "$bucketAuto")

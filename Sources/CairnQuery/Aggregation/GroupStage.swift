@@ -176,7 +176,10 @@ final class GroupRunner: BlockingRunner {
                 let group = try place(ofRow: row)
                 let accumulator = accumulators[group * columns.count + index]
                 let before = accumulator.byteCount
-                try accumulator.add(values.value(ofRow: row, by: column.input(of:)), times: times)
+                let value = try values.value(ofRow: row) { (document) throws(QueryError) in
+                    try column.input(of: document)
+                }
+                try accumulator.add(value, times: times)
                 guard accumulator.byteCount != before else { continue }
                 bytes += accumulator.byteCount - before
                 try makeRoom()

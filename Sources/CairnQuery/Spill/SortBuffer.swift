@@ -23,6 +23,8 @@ struct SortBuffer {
     var count: Int { slots.count }
 
     func document(at index: Int) -> Document { documents[slots[index].number] }
+    /// How many documents came before that one.
+    func number(at index: Int) -> Int { slots[index].number }
     func key(at index: Int) -> ArraySlice<UInt8> { keys[slots[index].key] }
     func rank(at index: Int) -> ArraySlice<UInt8> { keys[slots[index].rankStart..<slots[index].key.upperBound] }
 
