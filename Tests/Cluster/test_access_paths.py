@@ -181,3 +181,12 @@ def test_windows_spill_within_one_partition(db):
     assert code(lambda: list(db.c.aggregate(stages, allowDiskUse=False))) == 292
     # What no later stage looks at is not held.
     assert len(list(db.c.aggregate([window, {"$project": {"near": 1}}], allowDiskUse=False))) == 1_500
+
+
+def test_two_spellings_of_a_name_both_come_through_a_sort(twins):
+    composed, decomposed = "\u00e9", "e\u0301"
+    twins.fill({composed: number, decomposed: -number} for number in (1, 2))
+    stages = [{"$sort": {composed: 1}}, {"$project": {"_id": 0, "x": f"${composed}", "y": f"${decomposed}"}}]
+    expected = [{"x": 1, "y": -1}, {"x": 2, "y": -2}]
+    assert list(twins.plain.aggregate(stages)) == expected
+    assert list(twins.plain.aggregate([{"$sort": {"_id": 1}}, {"$facet": {"all": stages}}])) == [{"all": expected}]

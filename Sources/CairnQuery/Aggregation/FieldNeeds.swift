@@ -54,7 +54,13 @@ struct FieldNeeds {
 
     private mutating func need(_ path: String) {
         let name = BSONString(path.beforeDot)
-        guard !given.contains(name), paths.insert(path).inserted else { return }
+        guard !given.contains(name) else { return }
+        paths.insert(path)
+        keep(name)
+    }
+
+    /// Names are told apart by their bytes: to `paths`, two spellings of "é" are one.
+    private mutating func keep(_ name: BSONString) {
         if known.insert(name).inserted { names.append(name) }
     }
 
@@ -94,6 +100,7 @@ struct FieldNeeds {
             for facet in facets {
                 guard let needs = Self.of(facet.pipeline.steps) else { return .needsEverything }
                 for path in needs.paths.sorted() { need(path) }
+                for name in needs.names where !given.contains(name) { keep(name) }
             }
             return .makesAnew
         case .transform(.replaceRoot(let expression, _)):
