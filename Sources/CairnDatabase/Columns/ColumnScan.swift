@@ -15,7 +15,7 @@ final class ColumnScan {
     private let view: ReadView
     /// Those that are not read to their end.
     private var stretches: Range<Int>
-    /// Of the next segment; nil where the stretch has changed since the scan's version, so that nothing of it is shared.
+    /// Of the next segment; nil where the stretch has changed since the scan's version, so that it is not shared.
     private var address: ColumnCache.Address?
     /// The records that no batch has stood for.
     private(set) var rest: KeyRange
