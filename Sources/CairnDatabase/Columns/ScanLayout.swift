@@ -11,8 +11,7 @@ final class ScanLayout: Sendable {
     private static let stretchBytes: UInt64 = 4 << 20
     private static let stretchCounts = 32...4_096
 
-    let collection: CollectionID
-    /// A group may own other slots in another one.
+    /// Of the collection's descriptor. A group may own other slots under another one.
     let epoch: UInt64
     let stretches: [KeyRange]
     /// With a part for each stretch.
@@ -21,7 +20,7 @@ final class ScanLayout: Sendable {
     private let entries: (all: Int, last: Int)
 
     init(_ collection: CollectionState, in engine: Engine) throws {
-        (self.collection, epoch) = (collection.id, collection.epoch)
+        epoch = collection.epoch
         let all = KeySpace.records(of: collection.id)
         let bytes = try engine.estimateTableBytes(from: all.lower[...], to: all.upper[...])
         let count = min(
