@@ -27,7 +27,7 @@ public struct QueryContext: Sendable {
     /// Bytes that one `$sort` may hold, and one `$group`; see ``StageMemory``.
     public var sortBytesMax = StageMemory.bytesMaxDefault
     public var groupBytesMax = StageMemory.bytesMaxDefault
-    /// Bytes that any other stage may hold which gathers documents (`$bucketAuto`, `$facet`, …).
+    /// Bytes that any other stage may hold which gathers documents (`$sample`, `$facet`, …).
     public var memoryBytesMax = 100 << 20
 
     /// Where stages put what does not fit into their memory; nil makes that an error (`allowDiskUse: false`).

@@ -42,6 +42,8 @@ struct SpillTests {
         [["$sort": ["k": 1]]],
         [["$sort": ["k": -1, "v": 1]]],
         [["$sort": ["v": 1]], ["$limit": 37]],
+        [["$bucketAuto": ["groupBy": "$k", "buckets": 7]]],
+        [["$bucketAuto": ["groupBy": "$v", "buckets": 2, "output": ["all": ["$push": "$_id"]]]]],
         [["$sort": ["k": 1, "v": -1]], ["$skip": 11], ["$limit": 250]],
         [
             [

@@ -12,45 +12,80 @@ struct BucketAutoSpecification: Sendable {
 /// A bucket takes its share of the documents and all others that have the value of the last. With a granularity its upper
 /// boundary is the next preferred number instead, and it takes what lies below.
 final class BucketAutoRunner: BlockingRunner {
+    private static let name = "$bucketAuto"
+
     private let specification: BucketAutoSpecification
-    private let bytesMax: Int
-    private let share: MemoryShare
-    private let collation: Collation?
-    /// By their values under the collation.
-    private var entries = SortBuffer()
-    /// In the order of their coming.
-    private var values: [Value] = []
-    private var results: [Document] = []
-    private var position = 0
+    private let context: QueryContext
+    /// Has each document with its value and the number of its coming, by the values under the collation.
+    private var sorter: DocumentSorter
+    private var count: Int64 = 0
+    /// The first that no bucket has. The sorter's rank is its key.
+    private var ahead: Document?
+    private var given = 0
+    /// The upper boundary of the bucket that was given last.
+    private var former: Value?
 
     init(_ specification: BucketAutoSpecification, _ upstream: StageRunner, _ context: QueryContext) {
-        self.specification = specification
-        (bytesMax, collation) = (context.memoryBytesMax, context.collation)
-        share = MemoryShare(context.memory)
+        (self.specification, self.context, sorter) = (specification, context, Self.makeSorter(context))
         super.init(upstream)
     }
+
+    private static func makeSorter(_ context: QueryContext) -> DocumentSorter {
+        DocumentSorter(
+            .byRank, limit: nil, bytesMax: context.sortBytesMax, spill: context.spill, memory: context.memory,
+            name: name)
+    }
+
+    override var spillCount: Int? { sorter.spillCount }
 
     override func take(_ document: Document) throws(QueryError) {
         let value = try specification.groupBy.evaluate(document) ?? .null
         if specification.granularity != nil { try Self.checkNumber(value) }
-        entries.append(document, key: KeyEncoding.encode(try value.meteredKey(under: collation))[...], rankCount: 0)
-        values.append(value)
-        let bytes = entries.bytes + values.count * MemoryLayout<Value>.stride
-        if bytes > bytesMax { throw Self.memoryExceeded("$bucketAuto", bytesMax) }
-        try share.hold(bytes)
+        var entry = DocumentBuilder(capacity: document.byteCount + 64)
+        entry.append("v", value)
+        entry.append("n", .int64(count))
+        entry.append("d", .document(document))
+        let key = KeyEncoding.encode(try value.meteredKey(under: context.collation))
+        try sorter.add(entry.finish(), rank: key)
+        count += 1
     }
 
-    override func finishInput() throws(QueryError) { results = try buckets() }
-
-    override func give() -> Document? {
-        guard position < results.count else { return nil }
-        position += 1
-        return results[position - 1]
+    override func finishInput() throws(QueryError) {
+        try sorter.finish()
+        ahead = try sorter.next()
     }
 
-    override func letGo() {
-        results = []
-        share.letGo()
+    override func letGo() { sorter.letGo() }
+
+    private var nextValue: Value? { ahead?["v"] }
+
+    override func give() throws(QueryError) -> Document? {
+        guard let first = nextValue else { return nil }
+        given += 1
+        let share = max(1, Int((Double(count) / Double(specification.buckets)).rounded()))
+        var bucket = try Bucket(specification.accumulators, sortingBy: Self.makeSorter(context))
+        var (last, lastKey, size) = (first, sorter.rank, 0)
+        func take(while belongs: (Value) -> Bool) throws(QueryError) {
+            while let entry = ahead, let value = nextValue, belongs(value) {
+                try bucket.add(entry)
+                (last, lastKey, size) = (value, sorter.rank, size + 1)
+                ahead = try sorter.next()
+            }
+        }
+        try take { _ in size < share || given == specification.buckets }
+        guard let granularity = specification.granularity else {
+            try take { _ in sorter.rank == lastKey }
+            return try bucket.finish(from: first, to: nextValue ?? last)
+        }
+        var upper = rounded(last, granularity.roundedUp)
+        if Value.compare(upper, 0) == 0 {
+            // Nothing lies between 0 and the next number: all zeros, up to what comes after them.
+            try take { Value.compare($0, 0) == 0 }
+            if let nextValue { upper = rounded(nextValue, granularity.roundedDown) }
+        }
+        try take { Value.compare($0, upper) < 0 }
+        defer { former = upper }
+        return try bucket.finish(from: former ?? rounded(first, granularity.roundedDown), to: upper)
     }
 
     private static func checkNumber(_ value: Value) throws(QueryError) {
@@ -74,48 +109,6 @@ final class BucketAutoRunner: BlockingRunner {
         }
     }
 
-    private func buckets() throws(QueryError) -> [Document] {
-        try entries.sort(limit: nil)
-        let size = max(1, Int((Double(entries.count) / Double(specification.buckets)).rounded()))
-        var documents: [Document] = []
-        var start = 0
-        var former: Value?
-        while start < entries.count {
-            let isLast = documents.count == specification.buckets - 1
-            var end = isLast ? entries.count : min(start + size, entries.count)
-            let lower: Value
-            let upper: Value
-            if let granularity = specification.granularity {
-                (upper, end) = boundary(granularity, from: end)
-                lower = former ?? rounded(value(at: start), granularity.roundedDown)
-            } else {
-                while end < entries.count, entries.key(at: end) == entries.key(at: end - 1) { end += 1 }
-                lower = value(at: start)
-                upper = end < entries.count ? value(at: end) : value(at: end - 1)
-            }
-            documents.append(try bucket(start..<end, lower, upper))
-            former = upper
-            start = end
-        }
-        (entries, values) = (SortBuffer(), [])
-        return documents
-    }
-
-    private func value(at index: Int) -> Value { values[entries.number(at: index)] }
-
-    /// The boundary after the documents before `end`, and where the documents below it end.
-    private func boundary(_ granularity: Granularity, from end: Int) -> (upper: Value, end: Int) {
-        var end = end
-        var upper = rounded(value(at: end - 1), granularity.roundedUp)
-        if Value.compare(upper, 0) == 0 {
-            // Nothing lies between 0 and the next number: all zeros, up to what comes after them.
-            while end < entries.count, Value.compare(value(at: end), 0) == 0 { end += 1 }
-            if end < entries.count { upper = rounded(value(at: end), granularity.roundedDown) }
-        }
-        while end < entries.count, Value.compare(value(at: end), upper) < 0 { end += 1 }
-        return (upper, end)
-    }
-
     private func rounded(_ value: Value, _ round: (Double) -> Double) -> Value {
         let number = round(value.numericDouble ?? 0)
         if case .decimal128 = value { return .decimal128(Decimal128(rounding: "\(number)") ?? Decimal128(number)) }
@@ -124,28 +117,45 @@ final class BucketAutoRunner: BlockingRunner {
         }
         return Int32(exactly: whole).map(Value.int32) ?? .int64(whole)
     }
+}
 
-    private func bucket(_ range: Range<Int>, _ lower: Value, _ upper: Value) throws(QueryError) -> Document {
-        let accumulators = try specification.accumulators.map { (specification) throws(QueryError) in
-            try specification.makeAccumulator(group: nil)
+/// The accumulators of one bucket.
+private struct Bucket {
+    private let specifications: [AccumulatorSpecification]
+    private let accumulators: [Accumulator]
+    /// Puts the entries back into the order in which they came; nil where no accumulator would show that.
+    private var sorter: DocumentSorter?
+
+    init(_ specifications: [AccumulatorSpecification], sortingBy sorter: DocumentSorter) throws(QueryError) {
+        self.specifications = specifications
+        accumulators = try specifications.map { (one) throws(QueryError) in try one.makeAccumulator(group: nil) }
+        self.sorter = specifications.allSatisfy(\.isOrderless) ? nil : sorter
+    }
+
+    mutating func add(_ entry: Document) throws(QueryError) {
+        try WorkMeter.count(4)
+        guard let document = entry["d"]?.asDocument else { return }
+        guard sorter != nil else { return try accumulate(document) }
+        try sorter?.add(document, rank: KeyEncoding.encode(entry["n"] ?? .null))
+    }
+
+    private func accumulate(_ document: Document) throws(QueryError) {
+        try WorkMeter.pass(8 * accumulators.count)
+        var held = 0
+        for (accumulator, specification) in zip(accumulators, specifications) {
+            try accumulator.add(try specification.input(of: document))
+            held += accumulator.byteCount
+            // A set of small values takes several times the bytes of its result.
+            try Pipeline.check(byteCount: held / 8, madeBy: "$bucketAuto")
         }
-        try WorkMeter.count(range.count * 4)
-        // Accumulators take the documents in the order in which they came.
-        var places = range.map { (number: entries.number(at: $0), index: $0) }
-        try places.meteredSort(steps: 1) { $0.number < $1.number }
-        for (_, index) in places {
-            try WorkMeter.pass(8 * accumulators.count)
-            var held = 0
-            for (accumulator, specification) in zip(accumulators, specification.accumulators) {
-                try accumulator.add(try specification.input(of: entries.document(at: index)))
-                held += accumulator.byteCount
-                // A set of small values takes several times the bytes of its result.
-                try Pipeline.check(byteCount: held / 8, madeBy: "$bucketAuto")
-            }
-        }
+    }
+
+    mutating func finish(from lower: Value, to upper: Value) throws(QueryError) -> Document {
+        try sorter?.finish()
+        while let document = try sorter?.next() { try accumulate(document) }
         var builder = DocumentBuilder()
         builder.append("_id", .document(["min": lower, "max": upper]))
-        for (accumulator, specification) in zip(accumulators, specification.accumulators) {
+        for (accumulator, specification) in zip(accumulators, specifications) {
             builder.append(specification.name, accumulator.result())
         }
         return builder.finish()
