@@ -2,12 +2,15 @@ import CairnBSON
 
 /// A dotted path such as `items.0.price`, taken apart once so that documents can be asked for it many times.
 ///
-/// - Invariant: one component at least, none of them empty, at most ``depthMax``.
-struct FieldPath: Sendable, Hashable, CustomStringConvertible {
-    struct Component: Sendable, Hashable {
-        let name: BSONString
+/// Paths are compared as paths and never by their ``string``: to `String` a composed and a decomposed "é" are one, and
+/// to a document they are two fields.
+///
+/// - Invariant: one component at least.
+public struct FieldPath: Sendable, Hashable, Comparable, CustomStringConvertible {
+    package struct Component: Sendable, Hashable {
+        package let name: BSONString
         /// The array position the name spells (`0`, `17`; not `00` or `+1`), when it does.
-        let index: Int?
+        package let index: Int?
 
         init(_ name: Substring) {
             self.name = BSONString(name)
@@ -25,8 +28,16 @@ struct FieldPath: Sendable, Hashable, CustomStringConvertible {
 
     static let depthMax = 200
 
-    let components: [Component]
-    let string: String
+    package static let id = FieldPath(unchecked: "_id")
+
+    package let components: [Component]
+    package let string: String
+
+    /// For a path that was checked before, or that is only compared with others.
+    package init(unchecked string: String) {
+        self.string = string
+        components = Self.parts(of: string).map(Component.init)
+    }
 
     /// - Throws: code 40352 for no text, 15998 for an empty component, 15 when it has too many.
     init(_ string: String) throws(QueryError) {
@@ -59,8 +70,7 @@ struct FieldPath: Sendable, Hashable, CustomStringConvertible {
     /// A path as filters take it: an empty component is a field with an empty name there.
     init(lenient string: String) throws(QueryError) {
         try Self.checkBytes(string)
-        self.string = string
-        components = Self.parts(of: string).map(Component.init)
+        self.init(unchecked: string)
         guard components.count <= Self.depthMax else {
             throw QueryError(.overflow, "FieldPath is too long")
         }
@@ -73,16 +83,26 @@ struct FieldPath: Sendable, Hashable, CustomStringConvertible {
         }
     }
 
-    var description: String { string }
+    public var description: String { string }
 
-    var head: BSONString { components[0].name }
+    public static func == (left: FieldPath, right: FieldPath) -> Bool { left.string.hasBytes(of: right.string) }
 
-    /// Whether another dotted path has the same first component.
-    func sharesHead(with other: String) -> Bool {
-        var bytes = other.utf8.makeIterator()
-        for byte in head.utf8 where bytes.next() != byte { return false }
-        return bytes.next().map { $0 == UInt8(ascii: ".") } ?? true
+    public static func < (left: FieldPath, right: FieldPath) -> Bool {
+        left.string.utf8.lexicographicallyPrecedes(right.string.utf8)
     }
+
+    public func hash(into hasher: inout Hasher) { hasher.combine(string) }
+
+    package var head: BSONString { components[0].name }
+
+    /// Whether one of its names may mean a position in an array.
+    var hasPosition: Bool { components.contains { $0.index != nil } }
+
+    /// Whether it is the other path, or leads through it.
+    package func starts(with other: FieldPath) -> Bool { components.starts(with: other.components) }
+
+    /// Whether one of the two leads through the other.
+    func overlaps(_ other: FieldPath) -> Bool { starts(with: other) || other.starts(with: self) }
 
     /// The value that expressions see: through arrays, the array of what the elements' documents hold there; numeric
     /// components mean nothing special. Nil is missing.

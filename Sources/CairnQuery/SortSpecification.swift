@@ -71,7 +71,7 @@ public struct SortSpecification: Sendable {
     public var isEmpty: Bool { parts.isEmpty }
 
     /// The paths and directions, for matching with an index.
-    public var fields: [(path: String, isDescending: Bool)] { parts.map { ($0.path.string, $0.isDescending) } }
+    public var fields: [(path: FieldPath, isDescending: Bool)] { parts.map { ($0.path, $0.isDescending) } }
 
     /// The values that the document is sorted by, one a field; keys in the place of strings under a collation.
     ///

@@ -1,6 +1,10 @@
 // Names of collections and paths of fields are bytes. To `String` a dot and the combining mark behind it are one
-// character that is no dot, so its own `split` and `hasPrefix` would take them apart elsewhere than MongoDB does.
+// character that is no dot, so its own `split` and `hasPrefix` would take them apart elsewhere than MongoDB does. Its
+// `==` takes a composed and a decomposed "é" for one, so the keys of tables are a `BSONString` or a `FieldPath`.
 extension String {
+    /// Equality of names. `==` goes first because it tells short strings apart by two words.
+    package func hasBytes(of other: String) -> Bool { self == other && utf8.elementsEqual(other.utf8) }
+
     /// What stands between the dots, also where that is nothing.
     package func splitAtDots(maxSplits: Int = .max) -> [Substring] {
         utf8.split(separator: UInt8(ascii: "."), maxSplits: maxSplits, omittingEmptySubsequences: false)

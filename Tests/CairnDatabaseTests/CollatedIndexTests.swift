@@ -116,11 +116,12 @@ import Testing
             try group.plan(["a": "a"], Self.with()).index == nil && group.database.catalog.outdatedIndexes.count == 1)
     }
 
-    @Test func anOldIndexOnAPathWithACombiningMarkServesNothingUntilItIsRebuilt() throws {
-        let (name, path) = ("\u{301}b", "a.\u{301}b")
+    @Test(arguments: [("a", "\u{301}b"), ("2024", "total")])
+    func anOldIndexOnAPathWithACombiningMarkOrANumberServesNothingUntilItIsRebuilt(head: String, name: String) throws {
+        let path = "\(head).\(name)"
         let group = try TestGroup()
         try group.start([IndexDescriptor.on(1, Document().appending(path, 1))])
-        try group.insert(["_id": 0, "a": .document(Document().appending(name, 5))])
+        try group.insert(["_id": 0, head: .document(Document().appending(name, 5))])
         let filter = Document().appending(path, 5)
         #expect(try group.plan(filter).index == nil && group.ids(filter) == [0])
         let outdated = try #require(group.database.catalog.outdatedIndexes.first).indexes

@@ -30,7 +30,7 @@ import Testing
         let record = KeySpace.idKey(TestGroup.collection, id: document["_id"]!)
         let entries = try index.entries(of: document, record: record, bytesMax: 10_000).entries
         #expect(entries.count == 1)
-        return try #require(Covering(index, needs: needs)).document(
+        return try #require(Covering(index, named: needs)).document(
             key: entries[0].key[...], value: entries[0].value[...])
     }
 
@@ -67,8 +67,8 @@ import Testing
             #expect(try covered(index, other, needs) == nil)
             #expect(try covered(index, other, ["a", "_id"]) == ["_id": 1])
         }
-        #expect(Covering(index, needs: ["b"]) == nil)
-        #expect(Covering(index, needs: ["e"]) == nil)
+        #expect(Covering(index, named: ["b"]) == nil)
+        #expect(Covering(index, named: ["e"]) == nil)
         // What is where "b.c" would be has nothing to do with the order of the others.
         let gaps: [Document] = [
             ["_id": 1, "b": ["x": 1], "d": 3, "a": 1], ["_id": 1, "d": 3, "b": ["x": 1], "a": 1],
@@ -84,7 +84,7 @@ import Testing
     @Test func whatCannotBeReadTellsNothing() throws {
         var random = SeededGenerator(seed: 3)
         let index = try state(.on(1, ["a": 1, "b": -1]))
-        let covering = try #require(Covering(index, needs: ["a", "b", "_id"]))
+        let covering = try #require(Covering(index, named: ["a", "b", "_id"]))
         for _ in 0..<20_000 {
             let key = (0..<Int.random(in: 0...40, using: &random)).map { _ in UInt8.random(in: 0...255, using: &random)
             }
@@ -236,5 +236,11 @@ import Testing
         try group.insert(["_id": 100, "a": 1, "b": [1, 2]])
         #expect(try !isCovered(group, "find", ["filter": ["a": 1], "projection": ["b": 1]]))
         #expect(try group.find(["a": 1, "b": 2], ["projection": ["b": 1]]) == [["_id": 100, "b": [1, 2]]])
+    }
+}
+
+extension Covering {
+    init?(_ index: IndexState, named needs: Set<String>) {
+        self.init(index, needs: Set(needs.map(FieldPath.init(unchecked:))))
     }
 }

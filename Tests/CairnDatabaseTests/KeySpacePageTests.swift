@@ -43,7 +43,7 @@ import Testing
         #expect(hex(iterator.key) == example["entry key"])
         #expect(hex(iterator.value) == example["entry value"])
         let index = try #require(group.database.catalog[TestGroup.collection]?.indexes.first)
-        let covering = try #require(Covering(index, needs: ["_id", "a"]))
+        let covering = try #require(Covering(index, named: ["_id", "a"]))
         #expect(covering.document(key: iterator.key, value: iterator.value) == ["_id": 1, "a": "x"])
         try iterator.next()
         #expect(hex(iterator.key) == example["_id key"])

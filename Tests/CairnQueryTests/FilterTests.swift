@@ -188,7 +188,7 @@ import Testing
     }
 
     @Test func positionalIndexIsThatOfTheElementThatMatched() throws {
-        func index(_ filter: String, _ document: String, _ path: String? = nil) throws -> Int? {
+        func index(_ filter: String, _ document: String, _ path: FieldPath? = nil) throws -> Int? {
             try Filter(parsing: json(filter)).matchedArrayIndex(in: json(document), arrayPath: path)
         }
         #expect(try index("{'a': 3}", "{'a': [1, 3]}") == 1)
@@ -201,7 +201,7 @@ import Testing
 }
 
 @Suite struct FilterPlanningTests {
-    private func bounds(_ filter: String, _ path: String, multikey: Bool = false) throws -> [ValueInterval]? {
+    private func bounds(_ filter: String, _ path: FieldPath, multikey: Bool = false) throws -> [ValueInterval]? {
         try Filter(parsing: json(filter)).bounds(on: path, multikey: multikey)?.intervals
     }
 

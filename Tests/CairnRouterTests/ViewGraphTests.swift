@@ -5,11 +5,13 @@ import Testing
 
 @Suite("The graph of views")
 struct ViewGraphTests {
-    private func chain(_ count: Int) -> [String: Set<String>] {
-        Dictionary(uniqueKeysWithValues: (1...count).map { ("v\($0)", ["v\($0 - 1)"]) })
+    private func chain(_ count: Int) -> [BSONString: Set<BSONString>] {
+        Dictionary(uniqueKeysWithValues: (1...count).map { (BSONString("v\($0)"), [BSONString("v\($0 - 1)")]) })
     }
 
-    private func code(_ references: [String: Set<String>], _ name: String, _ reads: Set<String>) -> ErrorCode? {
+    private func code(_ references: [BSONString: Set<BSONString>], _ name: BSONString, _ reads: Set<BSONString>)
+        -> ErrorCode?
+    {
         var graph = ViewGraph(references)
         do throws(QueryError) {
             try graph.set(name, reads: reads)
@@ -29,7 +31,9 @@ struct ViewGraphTests {
         #expect(code(chain(20), "v0", ["stones"]) == .viewDepthLimitExceeded)
         // Two chains that meet.
         var references = chain(10)
-        for number in 1...10 { references["w\(number)"] = [number == 1 ? "top" : "w\(number - 1)"] }
+        for number in 1...10 {
+            references[BSONString("w\(number)")] = [number == 1 ? "top" : BSONString("w\(number - 1)")]
+        }
         #expect(code(references, "top", ["v9"]) == nil)
         #expect(code(references, "top", ["v10"]) == .viewDepthLimitExceeded)
     }
@@ -43,7 +47,7 @@ struct ViewGraphTests {
     }
 
     @Test func aCycleOfOthersHoldsNobodyUp() {
-        let references: [String: Set<String>] = ["x": ["y"], "y": ["x"]]
+        let references: [BSONString: Set<BSONString>] = ["x": ["y"], "y": ["x"]]
         #expect(code(references, "v", ["stones"]) == nil)
         #expect(code(references, "v", ["x"]) == .viewDepthLimitExceeded)
     }

@@ -183,10 +183,8 @@ def test_windows_spill_within_one_partition(db):
     assert len(list(db.c.aggregate([window, {"$project": {"near": 1}}], allowDiskUse=False))) == 1_500
 
 
-def test_two_spellings_of_a_name_both_come_through_a_sort(twins):
-    composed, decomposed = "\u00e9", "e\u0301"
-    twins.fill({composed: number, decomposed: -number} for number in (1, 2))
-    stages = [{"$sort": {composed: 1}}, {"$project": {"_id": 0, "x": f"${composed}", "y": f"${decomposed}"}}]
-    expected = [{"x": 1, "y": -1}, {"x": 2, "y": -2}]
-    assert list(twins.plain.aggregate(stages)) == expected
-    assert list(twins.plain.aggregate([{"$sort": {"_id": 1}}, {"$facet": {"all": stages}}])) == [{"all": expected}]
+@pytest.mark.parametrize("path", ["2024", "0.total"])
+def test_updates_reach_an_index_on_a_field_whose_name_is_a_number(twins, path):
+    twins.fill([{"2024": 1, "0": {"total": 1}}], path)
+    twins.agree(lambda c: c.update_one({}, {"$inc": {path: 4}}).modified_count)
+    assert [twins.agree(lambda c, value=value: c.count_documents({path: value})) for value in (1, 5)] == [0, 1]

@@ -11,9 +11,7 @@ final class IndexState: Sendable {
     let descriptor: IndexDescriptor
     let extractor: IndexKeyExtractor
     /// The indexed paths in order, as the key pattern has them.
-    let paths: [String]
-    /// The names on the way to each of them.
-    let routes: [[BSONString]]
+    let paths: [FieldPath]
     /// What every entry begins with: collection and index, and where documents themselves are the entries, their slot.
     let prefix: [UInt8]
     let flags: IndexFlags
@@ -65,8 +63,7 @@ final class IndexState: Sendable {
         extractor.condition = descriptor.partialFilter.map { StoredFilter($0.compacted(), collation: collation) }
         if let mistake = extractor.condition?.knownMistake { throw mistake }
         self.extractor = extractor
-        paths = descriptor.key.map(\.name.string)
-        routes = paths.map { $0.splitAtDots().map { BSONString($0) } }
+        paths = descriptor.key.map { FieldPath(unchecked: $0.name.string) }
         prefix = KeySpace.prefix(collection, descriptor.id) + (descriptor.id == .records ? [0, 0] : [])
         self.flags = flags
         self.readySince = readySince
@@ -82,7 +79,6 @@ final class IndexState: Sendable {
         descriptor = equal ?? index.descriptor
         extractor = index.extractor
         paths = index.paths
-        routes = index.routes
         prefix = index.prefix
         use = index.use
         hasCurrentRules = index.hasCurrentRules

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnQuery
 
 /// Tells whether a document's index entries take long to work out, from a look that is short whatever the document.
 struct EntryEstimate {
@@ -32,9 +33,9 @@ struct EntryEstimate {
     private mutating func add(_ index: IndexState, _ document: Document) {
         let bytes = index.collation == nil ? Self.copiedBytes : Self.collatedBytes
         var (most, all) = (0, 0)
-        for route in index.routes {
+        for path in index.paths {
             var field = self
-            field.visit(.document(document), route[...], bytesOfEntry: bytes)
+            field.visit(.document(document), path.components[...], bytesOfEntry: bytes)
             let cost = left - field.left
             (most, all) = (max(most, cost), all + cost)
         }
@@ -42,7 +43,7 @@ struct EntryEstimate {
         left -= max(1, most * (1 + all - most))
     }
 
-    private mutating func visit(_ value: Value, _ route: ArraySlice<BSONString>, bytesOfEntry: Int) {
+    private mutating func visit(_ value: Value, _ route: ArraySlice<FieldPath.Component>, bytesOfEntry: Int) {
         switch value {
         case .array(let array):
             for element in array {
@@ -51,7 +52,7 @@ struct EntryEstimate {
                 visit(element, route, bytesOfEntry: bytesOfEntry)
             }
         case .document(let fields):
-            if let name = route.first, name != "$**" {
+            if let name = route.first?.name, name != "$**" {
                 var passed = 0
                 let inner = fields.value(named: name, passing: &passed)
                 left -= passed / Self.passedFields

@@ -67,7 +67,7 @@ enum EntryValue {
                 if number != index.extractor.hashedField { form = Form(of: fields[number].value, in: index.collation) }
                 isInOrder = isInOrder && position >= last
                 last = position
-            } else if number != index.extractor.hashedField, index.routes[number].count == 1 {
+            } else if number != index.extractor.hashedField, index.paths[number].components.count == 1 {
                 // Where a longer path ends before its time, what is there instead is not known.
                 form = .missing
             }
@@ -85,7 +85,7 @@ enum EntryValue {
     ///   older level, which would leave a value as it is when the key stays.
     static func make(_ index: IndexState, spreading document: Document, record: [UInt8]) -> [UInt8] {
         guard index.extractor.wildcard == nil, KeySpace.birth(ofRecord: record[...]) != nil else { return [] }
-        let first = index.routes[0].reduce(Value?.some(.document(document))) { $0?.asDocument?[$1] }
+        let first = index.paths[0].components.reduce(Value?.some(.document(document))) { $0?.asDocument?[$1.name] }
         return first?.asArray?.isEmpty == true ? [Form.emptyArray.rawValue] : []
     }
 

@@ -103,7 +103,7 @@ extension IndexChanges {
     /// - Parameter touched: the paths that may differ, when that is known. Indexes on other paths are left out.
     /// - Throws: ``QueryError`` 11000 when a unique index has another document under one of the new entries.
     static func validate(
-        _ change: DocumentChange, touched: [String]?, _ write: inout WriteOperation
+        _ change: DocumentChange, touched: [BSONString]?, _ write: inout WriteOperation
     ) throws -> WriteStep<IndexChanges> {
         let (collection, record, term) = (change.collection, change.key, write.term)
         var known: [IndexID: EntryDifference]?
@@ -152,7 +152,7 @@ extension IndexChanges {
 
     /// Has a worker compute the entries where they are many; nil where they are not.
     static func prepareMany(
-        of change: DocumentChange, in indexes: [IndexState], touched: [String]?, _ write: inout WriteOperation
+        of change: DocumentChange, in indexes: [IndexState], touched: [BSONString]?, _ write: inout WriteOperation
     ) throws -> WriteStep<[IndexID: EntryDifference]?> {
         let few = write.term.options.entriesOfDocumentAtOnce
         guard max(change.old?.byteCount ?? 0, change.new?.byteCount ?? 0) > few, write.canOffload,

@@ -6,7 +6,7 @@ extension IndexBounds {
     /// The key pattern: of a wildcard index, with the path that is scanned.
     func keyPattern(of index: IndexState) -> Document {
         guard index.extractor.wildcard != nil else { return index.descriptor.key }
-        return Document(zip(paths, index.descending).map { ($0, $1 ? -1 : 1) })
+        return Document(zip(paths, index.descending).map { ($0.string, $1 ? -1 : 1) })
     }
 
     /// `{a: ["[1, 1]"], b: ["(5, inf.0]"]}`, each field in the direction in which its values are met.
@@ -15,7 +15,7 @@ extension IndexBounds {
         for (field, (path, intervals)) in zip(paths, fields).enumerated() {
             let isReversed = index.descending[field] != isBackward
             let texts = intervals.map { Value(Self.text($0, isBackward: isReversed)) }
-            builder.append(path, BSONArray(isReversed ? texts.reversed() : texts))
+            builder.append(path.string, BSONArray(isReversed ? texts.reversed() : texts))
         }
         return builder.finish()
     }
@@ -28,8 +28,8 @@ extension IndexBounds {
         for (field, (path, intervals)) in zip(paths, fields).enumerated() {
             let interval = intervals[0]
             let isReversed = index.descending[field]
-            start.append(path, isReversed ? interval.upper : interval.lower)
-            end.append(path, isReversed ? interval.lower : interval.upper)
+            start.append(path.string, isReversed ? interval.upper : interval.lower)
+            end.append(path.string, isReversed ? interval.lower : interval.upper)
             includesStart = includesStart && (isReversed ? interval.includesUpper : interval.includesLower)
             includesEnd = includesEnd && (isReversed ? interval.includesLower : interval.includesUpper)
         }

@@ -11,7 +11,7 @@ struct KeyRange: Hashable {
 /// The stretches of an index that a filter leaves to be looked at.
 struct IndexBounds {
     /// The names of ``fields``; those of the key pattern, except for a wildcard index.
-    var paths: [String]
+    var paths: [FieldPath]
     /// Per field of the index, the intervals that bound it; fields behind the first unbounded one have everything.
     var fields: [[ValueInterval]]
     /// How many leading fields are pinned to points.
@@ -48,12 +48,12 @@ struct IndexBounds {
         fields = [[ValueInterval]](repeating: [.everything], count: index.descending.count)
         let wildcard = index.extractor.wildcard
         var prefixes: [[UInt8]] = [index.prefix]
-        var boundRoots: Set<Substring> = []
+        var boundRoots: Set<BSONString> = []
         var isEmpty = false
         for field in 0..<(wildcard?.place ?? index.paths.count) {
             let path = index.paths[field]
             // Entries of one array's elements do not combine: a second field of the same array must not narrow the scan.
-            let root = path.beforeDot
+            let root = path.head
             if index.isMultikey, boundRoots.contains(root) { break }
             guard
                 let bounds = filter.bounds(
@@ -106,7 +106,7 @@ struct IndexBounds {
             ranges = prefixes.map { KeyRange(lower: $0, upper: ByteOrder.successor(ofPrefix: $0) ?? []) }
         }
         if let wildcard {
-            paths.insert("$_path", at: wildcard.place)
+            paths.insert(FieldPath(unchecked: "$_path"), at: wildcard.place)
             mayRepeat = true
             if pointFields == wildcard.place, !isEmpty { choosePath(behind: prefixes, index, wildcard, filter) }
         }
@@ -131,7 +131,7 @@ struct IndexBounds {
     private mutating func choosePath(
         behind prefixes: [[UInt8]], _ index: IndexState, _ wildcard: WildcardPaths, _ filter: Filter
     ) {
-        var best: (cost: Int, path: String, bounds: PathBounds?)?
+        var best: (cost: Int, path: FieldPath, bounds: PathBounds?)?
         for path in filter.constrainedPaths where best?.cost != 0 {
             let condition = filter.wildcardCondition(
                 on: path, in: wildcard, multikey: index.isMultikey, collation: index.collation,
@@ -145,13 +145,13 @@ struct IndexBounds {
             }
         }
         guard let (cost, path, bounds) = best else { return }
-        let (place, name) = (wildcard.place, Value(path))
+        let (place, name) = (wildcard.place, Value(path.string))
         paths[place + 1] = path
         (pointFields, hasRange, includesMissing) = (place + (cost == 0 ? 1 : 0), cost > 0, false)
         guard let bounds else {
             // The path itself, and all paths that go on with a dot.
             let names = [
-                ValueInterval(point: name), ValueInterval(Value(path + "."), Value(path + "/"), includesUpper: false),
+                ValueInterval(point: name), ValueInterval(Value("\(path)."), Value("\(path)/"), includesUpper: false),
             ]
             fields[place] = names
             ranges = prefixes.flatMap { prefix in names.compactMap { range(prefix, $0, false) } }

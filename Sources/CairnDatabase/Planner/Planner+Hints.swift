@@ -5,7 +5,7 @@ extension Planner {
     /// Whether a hint names the index on `_id`.
     static func meansID(_ hint: Value?, in collection: CollectionState) -> Bool {
         switch hint {
-        case .string(let name)?: name.string == collection.descriptor.idIndexName
+        case .string(let name)?: name == collection.descriptor.idIndexName
         case .document(let pattern)?: pattern.count == 1 && pattern["_id"]?.isNumber == true
         default: false
         }

@@ -3,7 +3,7 @@ import CairnQuery
 /// What a query looks at of the documents that it finds.
 struct QueryNeeds {
     /// The paths that are shown or computed with; nil when it may be anything.
-    let shown: [String]?
+    let shown: [FieldPath]?
     let filter: Filter
     let sort: SortSpecification?
     /// Set where one document may stand for others, with how the query compares their values.

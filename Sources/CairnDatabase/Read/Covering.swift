@@ -10,21 +10,21 @@ struct Covering: Sendable {
 
     /// - Parameter needs: the paths that the query looks at.
     /// - Returns: nil when the index does not have them all, or may have several entries of a document.
-    init?(_ index: IndexState, needs: Set<String>) {
+    init?(_ index: IndexState, needs: Set<FieldPath>) {
         guard !index.isMultikey, index.extractor.wildcard == nil else { return nil }
         var isWanted = [Bool](repeating: false, count: index.paths.count)
         var roots: Set<BSONString> = []
-        for need in needs where need != "_id" && !need.isBelow("_id") {
+        for need in needs where !need.starts(with: .id) {
             // An entry tells of values that are no containers: nothing is below them.
-            let field = index.paths.firstIndex { need == $0 || need.isBelow($0) }
+            let field = index.paths.firstIndex { need.starts(with: $0) }
             guard let field, field != index.extractor.hashedField else { return nil }
             // The order of two fields within one document is not kept.
-            guard isWanted[field] || roots.insert(index.routes[field][0]).inserted else { return nil }
+            guard isWanted[field] || roots.insert(index.paths[field].head).inserted else { return nil }
             isWanted[field] = true
         }
         self.index = index
         self.isWanted = isWanted
-        wantsID = needs.contains { $0 == "_id" || $0.isBelow("_id") }
+        wantsID = needs.contains { $0.starts(with: .id) }
     }
 
     /// - Returns: nil when the entry does not tell all that is wanted.
@@ -66,8 +66,8 @@ struct Covering: Sendable {
 
     private func append(_ value: Value?, _ field: Int, to builder: inout DocumentBuilder) {
         guard var value else { return }
-        let route = index.routes[field]
-        for name in route.dropFirst().reversed() { value = .document(Document([(name.string, value)])) }
-        builder.append(route[0], value)
+        let path = index.paths[field]
+        for step in path.components.dropFirst().reversed() { value = .document(Document([(step.name.string, value)])) }
+        builder.append(path.head, value)
     }
 }

@@ -149,8 +149,8 @@ struct ExplainedCommand {
         case .delete: stages.add("DELETE", returned: 0, counted: [("nWouldDelete", Value(returned))])
         case .distinct, .aggregate:
             if covering != nil, let shown = stream.needs.shown {
-                let id: [(String, Value)] = shown.contains("_id") ? [] : [("_id", 0)]
-                let included = shown.map { path -> (String, Value) in (path, 1) }
+                let id: [(String, Value)] = shown.contains(.id) ? [] : [("_id", 0)]
+                let included = shown.map { path -> (String, Value) in (path.string, 1) }
                 stages.addProjection(Document(included + id), isCovered: true)
             }
         }
@@ -166,7 +166,7 @@ struct ExplainedCommand {
         switch (plan.access, purpose) {
         case (.records, _): break
         case (.index(let used, _, _), .find)
-        where used.paths == [only.name.string] && (used.descriptor.isUnique || arguments.limit == 1)
+        where used.descriptor.key.names.elementsEqual([only.name]) && (used.descriptor.isUnique || arguments.limit == 1)
             && arguments.projection?.isEmpty ?? true:
             index = (used.descriptor.name, used.descriptor.key)
         default: return nil

@@ -14,7 +14,7 @@ public final class JoinCache: Sendable {
     struct Side: Hashable {
         let collection: CollectionID
         let epoch: UInt64
-        let field: String
+        let field: BSONString
     }
 
     /// What is known of one side, and holds while its watches do.

@@ -20,7 +20,7 @@ struct KeyWindow {
     }
 
     private func key(_ bound: Document, of index: IndexState) throws -> [UInt8] {
-        guard bound.map(\.name.string) == index.paths else {
+        guard bound.names.elementsEqual(index.descriptor.key.names) else {
             throw QueryError(
                 ErrorCode(51174), "The hint provided does not work with min or max: \(index.descriptor.name)")
         }

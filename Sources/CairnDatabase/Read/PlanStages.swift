@@ -102,7 +102,7 @@ struct PlanStages {
                 ("multiKeyPaths", ["_id": []]), ("isUnique", true), ("isSparse", false), ("isPartial", false),
                 ("indexVersion", 2), ("direction", "forward"),
             ]
-            if let bounds = filter.bounds(on: "_id", multikey: false) {
+            if let bounds = filter.bounds(on: .id, multikey: false) {
                 let texts = bounds.intervals.map { Value(IndexBounds.text($0, isBackward: false)) }
                 scan.append(("indexBounds", ["_id": .array(BSONArray(texts))]))
             }

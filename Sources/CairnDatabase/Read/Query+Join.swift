@@ -6,10 +6,10 @@ import CairnQuery
 ///
 /// The request says which they are. All are read at the version of the pipeline's own collection.
 struct JoinedCollections: Sendable {
-    private let collections: [String: CollectionState]
+    private let collections: [BSONString: CollectionState]
     private var query: Query
 
-    init(_ collections: [String: CollectionState], for query: Query) {
+    init(_ collections: [BSONString: CollectionState], for query: Query) {
         self.collections = collections
         self.query = query
         self.query.version = query.seen
@@ -19,7 +19,7 @@ struct JoinedCollections: Sendable {
     ///
     /// - Parameter hasLimit: whether it reads under the query's ``ReadLimit``.
     func answer(_ request: ForeignRequest, hasLimit: Bool) throws {
-        guard let collection = collections[request.collection] else {
+        guard let collection = collections[BSONString(request.collection)] else {
             throw QueryError(
                 .illegalOperation, "this part of a pipeline cannot read the collection '\(request.collection)'")
         }
@@ -31,7 +31,7 @@ struct JoinedCollections: Sendable {
             return request.fulfil(found ?? [], isComplete: found != nil)
         }
         let engines = query.joint[collection.id]?.parts.map(\.engine) ?? [query.engine]
-        let side = JoinCache.Side(collection: collection.id, epoch: collection.epoch, field: equality.field)
+        let side = JoinCache.Side(collection: collection.id, epoch: collection.epoch, field: BSONString(equality.field))
         let cache = query.options.joinCache
         let (known, missing) = cache.find(equality.values, on: side, in: engines, at: query.seen)
         guard !missing.isEmpty else { return request.fulfil(known, isComplete: true) }
@@ -102,11 +102,11 @@ extension GroupRequest {
     /// - Returns: nil when `find` does.
     func joinedCollections(
         find: (CollectionID, _ epoch: UInt64) throws -> CollectionState?
-    ) throws -> [String: CollectionState]? {
-        var collections: [String: CollectionState] = [:]
+    ) throws -> [BSONString: CollectionState]? {
+        var collections: [BSONString: CollectionState] = [:]
         for joined in try ReadBody(body).joined() {
             guard let found = try find(joined.id, joined.epoch) else { return nil }
-            collections[joined.name] = found
+            collections[BSONString(joined.name)] = found
         }
         return collections
     }

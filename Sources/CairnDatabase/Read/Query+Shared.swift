@@ -92,7 +92,7 @@ extension Query {
         fileprivate let stretch: Int
 
         /// - Parameter shown: the paths that are looked at; nil for whole documents.
-        func makeStream(_ shown: [String]?, for consumer: ColumnPlan.Consumer) throws -> QueryStream {
+        func makeStream(_ shown: [FieldPath]?, for consumer: ColumnPlan.Consumer) throws -> QueryStream {
             let filter = try filter.forPartOfScan(context: filterContext)
             let stream = QueryStream(
                 view: query.makeView(), collection: query.collection,

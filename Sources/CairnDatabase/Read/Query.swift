@@ -11,7 +11,7 @@ struct Query: Sendable {
     let options: GroupDatabaseOptions
     var collection: CollectionState
     /// The other collections that it may read, by name; see ``JoinedCollections``.
-    var joined: [String: CollectionState] = [:]
+    var joined: [BSONString: CollectionState] = [:]
     /// What several groups have of its collections, when it is over several; see ``JointRead``.
     var joint: [CollectionID: JointCollection] = [:]
     let request: GroupRequest

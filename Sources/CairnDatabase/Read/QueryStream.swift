@@ -80,7 +80,7 @@ struct FindArguments {
     private var hasCollation = false
 
     /// The paths that are looked at of what is found, where the projection does not say. Then no order counts.
-    private(set) var shown: [String]?
+    private(set) var shown: [FieldPath]?
     private(set) var representative: Representative?
 
     /// How many documents are looked for at most, those that are skipped included; nil for all.
@@ -116,8 +116,9 @@ struct FindArguments {
     /// Those of `count`, or with a key those of `distinct`.
     init(summarizing body: Document, distinctKey: String? = nil) throws {
         try self.init(body)
-        (sort, projection, shown) = (nil, nil, distinctKey.map { [$0] } ?? [])
-        representative = distinctKey.flatMap { Representative(.anyWithValue, by: $0) }
+        let path = distinctKey.map(FieldPath.init(unchecked:))
+        (sort, projection, shown) = (nil, nil, path.map { [$0] } ?? [])
+        representative = path.flatMap { Representative(.anyWithValue, by: $0) }
     }
 }
 

@@ -1,3 +1,5 @@
+import CairnBSON
+
 /// Where a table is in its file: the delimiter, the header, and the names of the columns. Found from the first rows.
 package struct CSVLayout: Sendable {
     package let delimiter: UInt8
@@ -38,8 +40,8 @@ package struct CSVLayout: Sendable {
             (names, headerLine, titleLine) = (header.cells.map(FormulaGuard.unescaped), header.line, title.first?.line)
             isTitleDoubtful = title.last.map { $0.line + 1 == header.line && $0.cellCount < header.cellCount } ?? false
         }
-        var seen: Set<String> = []
-        for name in names where !name.isEmpty && (!seen.insert(name).inserted || name.utf8.contains(0)) {
+        var seen: Set<BSONString> = []
+        for name in names where !name.isEmpty && (!seen.insert(BSONString(name)).inserted || name.utf8.contains(0)) {
             let trouble = name.utf8.contains(0) ? "has a zero byte; is it --encoding utf-16le?" : "stands twice"
             throw ExchangeError(line: headerLine > 0 ? headerLine : nil, "the name \(name.quoted) \(trouble)")
         }

@@ -1,6 +1,7 @@
 import Algorithms
 import CairnBSON
 import CairnBase
+import CairnQuery
 
 /// A range of a collection's slots and the group that owns it.
 public struct Chunk: Hashable, Sendable {
@@ -119,7 +120,7 @@ public struct CollectionDescriptor: Hashable, Sendable {
     /// Whether an index that queries may use begins with that field, and has all documents with a value there.
     public func hasIndex(on path: String) -> Bool {
         path == "_id"
-            || indexes.contains { $0.key.first?.name.string == path && !$0.isHidden && $0.partialFilter == nil }
+            || indexes.contains { $0.key.first?.name == BSONString(path) && !$0.isHidden && $0.partialFilter == nil }
     }
 
     /// Whether it is whole in one group, and only for as long as it is small.
@@ -131,7 +132,7 @@ public struct CollectionDescriptor: Hashable, Sendable {
     public var idIndexName: String { options["clusteredIndex"]?.asDocument?["name"]?.stringValue ?? "_id_" }
 
     public func index(named name: String) -> IndexDescriptor? {
-        indexes.first { $0.name == name }
+        indexes.first { $0.name.hasBytes(of: name) }
     }
 
     /// Bytes of the parts that clients can make long: validators, pipelines and the filters of partial indexes.

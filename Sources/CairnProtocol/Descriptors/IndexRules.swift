@@ -13,14 +13,25 @@ extension IndexDescriptor {
 
     /// The rules that it gets from nodes whose collations are of that version.
     public func wantedRules(collations version: String = Collation.rulesVersion) -> String? {
+        guard beginsWithNumber else { return rulesOfKeys(collations: version) }
+        return rulesOfKeys(collations: version).map { "\($0) numbers-2" } ?? "numbers-2"
+    }
+
+    private func rulesOfKeys(collations version: String) -> String? {
         if hasDotInsideCharacter { return collation == nil ? "paths-2" : "\(version) paths-2" }
         if collation != nil { return version }
         return isSparse && key.contains(where: { $0.name.utf8.contains(UInt8(ascii: ".")) }) ? "sparse-2" : nil
     }
 
+    /// Whether the first name of a path is a number, as in `2024.total`. Without the rule `numbers-2`, update operators
+    /// on such a field left its entries as they were.
+    private var beginsWithNumber: Bool {
+        key.contains { FieldPath(unchecked: $0.name.string).components[0].index != nil }
+    }
+
     /// Whether a path has a dot that makes one character with its neighbour, such as a combining mark. Entries without
     /// the rule `paths-2` were made as if that dot were part of a name.
-    public var hasDotInsideCharacter: Bool {
+    private var hasDotInsideCharacter: Bool {
         key.contains { $0.name.utf8.count { $0 == UInt8(ascii: ".") } != $0.name.string.count { $0 == "." } }
     }
 

@@ -9,7 +9,7 @@ struct FieldNeeds {
     private(set) var names: [BSONString] = []
     private var known: Set<BSONString> = []
     /// The same to the end of each path.
-    private(set) var paths: Set<String> = []
+    private(set) var paths: Set<FieldPath> = []
     /// Fields that a stage has given a value by now, so that no more than their place is left of what the input had there.
     private var given: [BSONString] = []
 
@@ -52,22 +52,18 @@ struct FieldNeeds {
         return ["$project": .document(names.isEmpty ? ["_id": 1] : builder.finish())]
     }
 
-    private mutating func need(_ path: String) {
-        let name = BSONString(path.beforeDot)
-        guard !given.contains(name) else { return }
+    private mutating func need(_ path: FieldPath) {
+        guard !given.contains(path.head) else { return }
         paths.insert(path)
-        keep(name)
+        if known.insert(path.head).inserted { names.append(path.head) }
     }
 
-    /// Names are told apart by their bytes: to `paths`, two spellings of "é" are one.
-    private mutating func keep(_ name: BSONString) {
-        if known.insert(name).inserted { names.append(name) }
-    }
+    private mutating func need(named path: BSONString) { need(FieldPath(unchecked: path.string)) }
 
     private mutating func needPlaces() {
         let names = given
         given = []
-        for name in names { need(name.string) }
+        for name in names { need(named: name) }
     }
 
     private mutating func take(_ stage: Stage) -> Verdict {
@@ -78,11 +74,11 @@ struct FieldNeeds {
             for field in order.fields { need(field.path) }
             return .passesOthers
         case .unwind(let unwind):
-            need(unwind.path.string)
-            if let index = unwind.indexPath { need(index.head.string) }
+            need(unwind.path)
+            if let index = unwind.indexPath { need(named: index.head) }
             return .passesOthers
         case .lookup(let lookup):
-            if let fields = lookup.fields { need(fields.local.string) }
+            if let fields = lookup.fields { need(fields.local) }
             for (_, value) in lookup.variables where !need(value.node) { return .needsEverything }
             give(lookup.output)
             return .passesOthers
@@ -100,7 +96,6 @@ struct FieldNeeds {
             for facet in facets {
                 guard let needs = Self.of(facet.pipeline.steps) else { return .needsEverything }
                 for path in needs.paths.sorted() { need(path) }
-                for name in needs.names where !given.contains(name) { keep(name) }
             }
             return .makesAnew
         case .transform(.replaceRoot(let expression, _)):
@@ -112,20 +107,20 @@ struct FieldNeeds {
     }
 
     private mutating func give(_ output: FieldPath) {
-        if output.components.count == 1 { given.append(output.head) } else { need(output.head.string) }
+        if output.components.count == 1 { given.append(output.head) } else { need(named: output.head) }
     }
 
     private mutating func need(_ key: ExpressionProgram, _ accumulators: [AccumulatorSpecification]) -> Bool {
-        for part in accumulators.flatMap(\.order) { need(part.path.string) }
+        for part in accumulators.flatMap(\.order) { need(part.path) }
         return need(key.node) && accumulators.allSatisfy { need($0.input.node) }
     }
 
     private mutating func need(_ window: WindowFieldsSpecification) -> Bool {
         for field in window.order?.fields ?? [] { need(field.path) }
         for output in window.outputs {
-            need(output.path.head.string)
+            need(named: output.path.head)
             guard case .accumulate(let accumulator, _) = output.function else { continue }
-            for part in accumulator.order { need(part.path.string) }
+            for part in accumulator.order { need(part.path) }
         }
         let expressions = [window.partitionBy] + window.outputs.map(\.function.input)
         return expressions.allSatisfy { $0.map { need($0.node) } ?? true }
@@ -138,11 +133,11 @@ struct FieldNeeds {
             case .value(let expression):
                 guard need(expression.node) else { return .needsEverything }
                 // An inclusion puts what it computes behind what it keeps.
-                if tree.keepsOthers { need(name.string) }
+                if tree.keepsOthers { need(named: name) }
             case .tree(let inner):
-                need(name.string)
+                need(named: name)
                 guard needExpressions(of: inner) else { return .needsEverything }
-            case .include, .slice, .elementMatch: need(name.string)
+            case .include, .slice, .elementMatch: need(named: name)
             }
         }
         return tree.keepsOthers ? .passesOthers : .makesAnew
@@ -171,7 +166,7 @@ struct FieldNeeds {
             case "$comment": continue
             default:
                 guard !name.hasPrefix("$") else { return false }
-                need(name)
+                need(named: element.name)
             }
         }
         return true
@@ -182,7 +177,7 @@ struct FieldNeeds {
         switch node {
         case .root: return false
         case .field(let path):
-            need(path.string)
+            need(path)
             return true
         default: return node.operands.allSatisfy { need($0) }
         }

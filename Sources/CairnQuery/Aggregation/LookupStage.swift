@@ -23,8 +23,8 @@ struct LookupSpecification: Sendable {
         collection != nil && common.allSatisfy { $0.first?.name == "$match" } ? fields ?? implied : nil
     }
 
-    var foreignCollections: Set<String> {
-        (inner?.foreignCollections ?? []).union(collection.map { [$0] } ?? [])
+    var foreignCollections: Set<BSONString> {
+        (inner?.foreignCollections ?? []).union(collection.map { [BSONString($0)] } ?? [])
     }
 }
 

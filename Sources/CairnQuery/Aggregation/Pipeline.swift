@@ -171,7 +171,7 @@ public struct Pipeline: Sendable {
     }
 
     /// The other collections that the pipeline reads.
-    public var foreignCollections: Set<String> {
+    public var foreignCollections: Set<BSONString> {
         steps.reduce(into: []) { $0.formUnion($1.stage.foreignCollections) }
     }
 
@@ -197,7 +197,7 @@ public struct Pipeline: Sendable {
     }
 
     /// The paths of its input that the pipeline looks at; nil when it may look at anything.
-    public var neededPaths: [String]? { FieldNeeds.of(steps).map { $0.paths.sorted() } }
+    public var neededPaths: [FieldPath]? { FieldNeeds.of(steps).map { $0.paths.sorted() } }
 
     // MARK: Optimizing
 
@@ -207,9 +207,7 @@ public struct Pipeline: Sendable {
         // Each filter may pass each stage.
         try WorkMeter.pass(32 + filter.source.byteCount)
         if case .sort = stage { return true }
-        guard let needed = filter.neededPaths, !needed.isEmpty else { return false }
-        let paths = needed.compactMap { try? FieldPath(lenient: $0) }
-        guard paths.count == needed.count else { return false }
+        guard let paths = filter.neededPaths, !paths.isEmpty else { return false }
         switch stage {
         case .transform(let transform): return paths.allSatisfy(transform.keeps)
         case .unwind(let unwind):

@@ -9,23 +9,23 @@ public struct Representative: Sendable, Equatable {
         case anyWithValue
     }
 
-    public let path: String
+    public let path: FieldPath
     public let choice: Choice
 
     /// - Returns: nil for a path with a number in it, which indexes take for a position and expressions for a name.
-    public init?(_ choice: Choice, by path: String) {
-        guard let parsed = try? FieldPath(path), parsed.components.allSatisfy({ $0.index == nil }) else { return nil }
+    public init?(_ choice: Choice, by path: FieldPath) {
+        guard !path.hasPosition else { return nil }
         (self.path, self.choice) = (path, choice)
     }
 
     /// As it travels between nodes.
-    public var document: Document { ["choice": Value(choice.rawValue), "path": Value(path)] }
+    public var document: Document { ["choice": Value(choice.rawValue), "path": Value(path.string)] }
 
     public init?(_ document: Document) {
         guard let choice = document["choice"]?.stringValue.flatMap(Choice.init),
             let path = document["path"]?.stringValue
         else { return nil }
-        self.init(choice, by: path)
+        self.init(choice, by: FieldPath(unchecked: path))
     }
 }
 
@@ -35,8 +35,8 @@ extension Stage {
         guard case .group(let group) = self, group.role == .whole || group.role == .partial,
             case .field(let path) = group.id.node
         else { return nil }
-        if group.accumulators.allSatisfy({ $0.sliding == .first }) { return Representative(.first, by: path.string) }
-        return group.accumulators.allSatisfy { $0.sliding == .last } ? Representative(.last, by: path.string) : nil
+        if group.accumulators.allSatisfy({ $0.sliding == .first }) { return Representative(.first, by: path) }
+        return group.accumulators.allSatisfy { $0.sliding == .last } ? Representative(.last, by: path) : nil
     }
 }
 

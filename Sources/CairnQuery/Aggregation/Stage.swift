@@ -36,12 +36,12 @@ indirect enum Stage: Sendable {
         }
     }
 
-    var foreignCollections: Set<String> {
+    var foreignCollections: Set<BSONString> {
         switch self {
         case .lookup(let lookup): lookup.foreignCollections
-        case .graphLookup(let search): [search.collection]
+        case .graphLookup(let search): [BSONString(search.collection)]
         case .unionWith(let collection, let pipeline):
-            pipeline.foreignCollections.union(collection.map { [$0] } ?? [])
+            pipeline.foreignCollections.union(collection.map { [BSONString($0)] } ?? [])
         case .facet(let facets): facets.reduce(into: []) { $0.formUnion($1.pipeline.foreignCollections) }
         default: []
         }
@@ -173,9 +173,9 @@ public final class ForeignRequest {
         self.takesPieces = takesPieces
         collation = context.collation?.document
         var variables = DocumentBuilder()
-        var names: Set<String> = []
+        var names: Set<BSONString> = []
         // The binding that was made last hides the others of its name.
-        for (name, value) in context.variables.reversed() where names.insert(name).inserted {
+        for (name, value) in context.variables.reversed() where names.insert(BSONString(name)).inserted {
             variables.append(name, value)
         }
         self.variables = variables.finish()

@@ -35,14 +35,6 @@ extension StageParser {
     }
 }
 
-extension FieldPath {
-    /// Whether one of the paths leads through the other.
-    func overlaps(_ other: FieldPath) -> Bool {
-        let length = min(components.count, other.components.count)
-        return components[..<length] == other.components[..<length]
-    }
-}
-
 /// Reads one field of the `output` of `$setWindowFields`.
 struct WindowFunctionParser {
     let name: BSONString

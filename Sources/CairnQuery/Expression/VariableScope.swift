@@ -26,7 +26,7 @@ struct VariableScope: Sendable {
 
     /// What a name after `$$` stands for, or nil when nothing has that name.
     func lookup(_ name: String) -> Binding? {
-        if let bound = slots.last(where: { $0.name == name }) { return .slot(bound.slot) }
+        if let bound = slots.last(where: { $0.name.hasBytes(of: name) }) { return .slot(bound.slot) }
         switch name {
         case "ROOT", "CURRENT": return .root
         case "REMOVE": return .constant(nil)
@@ -40,7 +40,7 @@ struct VariableScope: Sendable {
         case "USER_ROLES": return .constant(context.variables.last { $0.name == name }?.value ?? .array(BSONArray()))
         default:
             // A stage binds undefined where what it took the value from is missing.
-            return context.variables.last { $0.name == name }.map { variable in
+            return context.variables.last { $0.name.hasBytes(of: name) }.map { variable in
                 if case .undefined = variable.value { .constant(nil) } else { .constant(variable.value) }
             }
         }

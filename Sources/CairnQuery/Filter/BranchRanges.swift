@@ -29,13 +29,13 @@ struct BranchRanges: Sendable {
         of nodes: [FilterNode], branchesMin: Int
     ) throws(QueryError) -> (ranges: Self, others: [FilterNode])? {
         guard nodes.count >= branchesMin else { return nil }
-        var found: [[String: ValueInterval]] = []
+        var found: [[FieldPath: ValueInterval]] = []
         found.reserveCapacity(nodes.count)
-        var uses: [String: Int] = [:]
+        var uses: [FieldPath: Int] = [:]
         for node in nodes {
             try WorkMeter.count(16)
             let filter = Filter(node: node)
-            var stretches: [String: ValueInterval] = [:]
+            var stretches: [FieldPath: ValueInterval] = [:]
             for path in filter.constrainedPaths.prefix(pathsMax) {
                 guard let stretch = stretch(of: filter, on: path) else { continue }
                 stretches[path] = stretch
@@ -55,12 +55,12 @@ struct BranchRanges: Sendable {
                 others.append(node)
             }
         }
-        return (Self(path: try FieldPath(lenient: best.key), branches), others)
+        return (Self(path: best.key, branches), others)
     }
 
     /// From the least to the largest value that a document without arrays can have at the path, if the filter says
     /// anything about it.
-    private static func stretch(of filter: Filter, on path: String) -> ValueInterval? {
+    private static func stretch(of filter: Filter, on path: FieldPath) -> ValueInterval? {
         guard let intervals = filter.bounds(on: path, multikey: false)?.intervals, let first = intervals.first,
             let last = intervals.last, intervals != [.everything]
         else { return nil }

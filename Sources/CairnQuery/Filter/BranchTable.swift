@@ -222,7 +222,7 @@ private struct BranchSorting {
     }
 
     private struct Name: Hashable {
-        let path: String
+        let path: FieldPath
         let collation: Collation?
     }
 
@@ -263,7 +263,7 @@ private struct BranchSorting {
     }
 
     private mutating func place(of path: FieldPath, _ collation: Collation?) -> Int {
-        let name = Name(path: path.string, collation: collation)
+        let name = Name(path: path, collation: collation)
         if let place = places[name] { return place }
         columns.append(Column(path: path, collation: collation))
         places[name] = columns.count - 1

@@ -23,8 +23,7 @@ extension Filter {
     }
 
     /// Whether every document that matches has something at the path for sure.
-    public func requires(_ path: String) -> Bool {
-        guard let path = try? FieldPath(lenient: path) else { return false }
+    public func requires(_ path: FieldPath) -> Bool {
         var search = Implication()
         return search.holds(node, .path(path, .exists))
     }

@@ -14,14 +14,14 @@ extension Filter {
     }
 
     /// The paths at which the filter looks, or below which; nil when it may look at anything.
-    public var neededPaths: Set<String>? {
-        var paths: Set<String> = []
+    public var neededPaths: Set<FieldPath>? {
+        var paths: Set<FieldPath> = []
         func collect(_ node: FilterNode) -> Bool {
             switch node {
             case .always: return true
             case .and(let nodes), .or(let nodes, _), .nor(let nodes, _): return nodes.allSatisfy(collect)
             case .path(let path, _):
-                paths.insert(path.string)
+                paths.insert(path)
                 return true
             case .expression, .schema: return false
             }

@@ -74,10 +74,10 @@ extension Filter {
     /// The value that the path must equal, when a conjunct says so.
     ///
     /// An array or null is an equality that an index key does not decide by itself; see ``bounds(on:multikey:)``.
-    public func equality(on path: String) -> Value? {
+    public func equality(on path: FieldPath) -> Value? {
         // The filter of nearly every single write.
-        if case .path(let own, .equal(let value)) = node, own.string == path { return value }
-        for conjunct in conjuncts where conjunct.path.string == path {
+        if case .path(let own, .equal(let value)) = node, own == path { return value }
+        for conjunct in conjuncts where conjunct.path == path {
             switch conjunct.predicate {
             case .equal(let value): return value
             case .in(let set) where set.values.count == 1 && set.patterns.isEmpty: return set.values[0]
@@ -90,14 +90,14 @@ extension Filter {
     /// The one `_id` that can match, when an equality names it: never an array or a regular expression. Null means itself, for
     /// every stored document has an `_id`.
     public var idEquality: Value? {
-        guard let value = equality(on: "_id"), Self.isPlainKey(value) else { return nil }
+        guard let value = equality(on: .id), Self.isPlainKey(value) else { return nil }
         return value
     }
 
     /// The `_id`s that can match, when an `$in` (or an equality) lists them.
     public var idIn: [Value]? {
         if let id = idEquality { return [id] }
-        for conjunct in conjuncts where conjunct.path.string == "_id" {
+        for conjunct in conjuncts where conjunct.path == .id {
             if case .in(let set) = conjunct.predicate, set.patterns.isEmpty, set.values.allSatisfy(Self.isPlainKey) {
                 return set.values
             }
@@ -107,7 +107,7 @@ extension Filter {
 
     /// True when the filter is nothing but an equality on `_id`, so that finding the document decides it.
     public var isIdEqualityOnly: Bool {
-        guard case .path(let path, .equal(let value)) = node, path.string == "_id" else { return false }
+        guard case .path(let path, .equal(let value)) = node, path == .id else { return false }
         return Self.isPlainKey(value)
     }
 
@@ -122,16 +122,16 @@ extension Filter {
     /// and nothing else. Then an index that has one key a document, and all these paths, needs no look at the document.
     ///
     /// - Returns: nil when more than the values has to be known.
-    public var keyedPaths: Set<String>? {
-        var paths: Set<String> = []
+    public var keyedPaths: Set<FieldPath>? {
+        var paths: Set<FieldPath> = []
         func collect(_ node: FilterNode) -> Bool {
             switch node {
             case .and(let nodes): return nodes.allSatisfy(collect)
             case .path(let path, .allOnPath(let predicates)):
-                paths.insert(path.string)
+                paths.insert(path)
                 return predicates.allSatisfy(Self.isDecidedByKey)
             case .path(let path, let predicate):
-                paths.insert(path.string)
+                paths.insert(path)
                 return Self.isDecidedByKey(predicate)
             case .always, .or, .nor, .expression, .schema: return false
             }
@@ -164,11 +164,11 @@ extension Filter {
     }
 
     /// The paths that a conjunct constrains, in the order of the filter.
-    public var constrainedPaths: [String] {
-        var seen: Set<String> = []
-        var paths: [String] = []
+    public var constrainedPaths: [FieldPath] {
+        var seen: Set<FieldPath> = []
+        var paths: [FieldPath] = []
         for conjunct in conjuncts {
-            for (path, _) in Self.expanded(conjunct.path.string, conjunct.predicate) where seen.insert(path).inserted {
+            for (path, _) in Self.expanded(conjunct.path, conjunct.predicate) where seen.insert(path).inserted {
                 paths.append(path)
             }
         }
@@ -184,17 +184,17 @@ extension Filter {
     ///     elements, so only one of them bounds the scan.
     ///   - collation: The index's. A condition on strings bounds a scan only when it was parsed under the same; the intervals
     ///     then have keys in the place of strings, as the index has.
-    public func bounds(on path: String, multikey: Bool, collation: Collation? = nil) -> PathBounds? {
+    public func bounds(on path: FieldPath, multikey: Bool, collation: Collation? = nil) -> PathBounds? {
         bounds(on: path, multikey: multikey, collation: collation, listedMax: .max)
     }
 
     /// The same, but nil when all that bounds the path is one list of more than `listedMax` values. Its intervals take
     /// longer to make than the list takes to parse, and a loop may wait while the kernel takes their memory back.
-    package func bounds(on path: String, multikey: Bool, collation: Collation?, listedMax: Int) -> PathBounds? {
+    package func bounds(on path: FieldPath, multikey: Bool, collation: Collation?, listedMax: Int) -> PathBounds? {
         var candidates: [[ValueInterval]] = []
         var longLists: [Predicate] = []
         for conjunct in conjuncts {
-            for (name, predicate) in Self.expanded(conjunct.path.string, conjunct.predicate) where name == path {
+            for (name, predicate) in Self.expanded(conjunct.path, conjunct.predicate) where name == path {
                 // An array at a position of another array is a key as a whole.
                 if predicate.looksForElement, conjunct.path.components.last?.index != nil { continue }
                 if predicate.listedCount > listedMax {
@@ -252,16 +252,16 @@ extension Filter {
     ///   - multikey: as in ``bounds(on:multikey:)``.
     ///   - listedMax: a longer list of values does not bound the path by itself.
     public func wildcardCondition(
-        on path: String, in paths: WildcardPaths, multikey: Bool, collation: Collation? = nil, listedMax: Int = .max
+        on path: FieldPath, in paths: WildcardPaths, multikey: Bool, collation: Collation? = nil, listedMax: Int = .max
     ) -> WildcardCondition? {
-        guard let parsed = try? FieldPath(path), paths.covers(parsed, below: false) else { return nil }
+        guard let parsed = try? FieldPath(path.string), paths.covers(parsed, below: false) else { return nil }
         if let bounds = bounds(on: path, multikey: multikey, collation: collation, listedMax: listedMax),
             bounds.intervals.allSatisfy(Self.isKeptByWildcard)
         {
             return .values(bounds)
         }
         let mustExist = conjuncts.contains { conjunct in
-            Self.expanded(conjunct.path.string, conjunct.predicate).contains { name, predicate in
+            Self.expanded(conjunct.path, conjunct.predicate).contains { name, predicate in
                 if case .exists = predicate { return name == path }
                 return false
             }
@@ -312,13 +312,13 @@ extension Filter {
     }
 
     /// A condition inside `$elemMatch` on documents is a condition on the longer path.
-    private static func expanded(_ path: String, _ predicate: Predicate) -> [(String, Predicate)] {
+    private static func expanded(_ path: FieldPath, _ predicate: Predicate) -> [(FieldPath, Predicate)] {
         guard case .elementMatchesFilter(let node) = predicate else { return [(path, predicate)] }
-        var found: [(String, Predicate)] = []
+        var found: [(FieldPath, Predicate)] = []
         func collect(_ node: FilterNode) {
             switch node {
             case .and(let nodes): for node in nodes { collect(node) }
-            case .path(let inner, let predicate): found += expanded(path + "." + inner.string, predicate)
+            case .path(let inner, let predicate): found += expanded(FieldPath(unchecked: "\(path).\(inner)"), predicate)
             default: break
             }
         }

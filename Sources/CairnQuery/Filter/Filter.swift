@@ -55,7 +55,7 @@ public struct Filter: Sendable {
     /// satisfied the condition on the array, in the outermost array that was looked into.
     ///
     /// - Parameter arrayPath: The path before the `$`; a condition on that array wins when several arrays matched.
-    public func matchedArrayIndex(in document: Document, arrayPath: String? = nil) throws(QueryError) -> Int? {
+    public func matchedArrayIndex(in document: Document, arrayPath: FieldPath? = nil) throws(QueryError) -> Int? {
         try node.matchedIndex(in: document, preferring: arrayPath)
     }
 }

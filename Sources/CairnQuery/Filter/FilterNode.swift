@@ -149,7 +149,7 @@ indirect enum FilterNode: Sendable {
     /// The position, in the outermost array that was looked into, of the element that made the filter match.
     ///
     /// - Parameter arrayPath: Conditions on this array win over conditions on others.
-    func matchedIndex(in document: Document, preferring arrayPath: String?) throws(QueryError) -> Int? {
+    func matchedIndex(in document: Document, preferring arrayPath: FieldPath?) throws(QueryError) -> Int? {
         switch self {
         case .always, .nor, .expression, .schema: return nil
         case .and(let nodes):
@@ -193,17 +193,17 @@ indirect enum FilterNode: Sendable {
         return predicate.positionalRank
     }
 
-    private var equatedPath: String? {
+    private var equatedPath: FieldPath? {
         switch self {
-        case .path(let path, .equal), .path(let path, .regex), .path(let path, .collated(.equal, _, _)): path.string
+        case .path(let path, .equal), .path(let path, .regex), .path(let path, .collated(.equal, _, _)): path
         default: nil
         }
     }
 
-    private func concerns(_ arrayPath: String?) -> Bool {
+    private func concerns(_ arrayPath: FieldPath?) -> Bool {
         guard let arrayPath else { return false }
         switch self {
-        case .path(let path, _): return path.string == arrayPath || path.string.isBelow(arrayPath)
+        case .path(let path, _): return path.starts(with: arrayPath)
         case .and(let nodes), .or(let nodes, _): return nodes.contains { $0.concerns(arrayPath) }
         default: return false
         }

@@ -184,13 +184,13 @@ public struct IndexKeyExtractor: Sendable {
         Int64(bitPattern: XXH64.hash(KeyEncoding.encode(value)))
     }
 
-    /// Whether the keys of a document may change with the values at these paths and below.
+    /// Whether the keys of a document may change with these fields of the top level.
     ///
     /// Only the first names are compared: further down, positions in arrays make one place have several paths.
-    public func mayChange(with touched: [String]) -> Bool {
+    public func mayChange(with touched: [BSONString]) -> Bool {
         if condition != nil { return true }
         if let wildcard { return wildcard.mayChange(with: touched) }
-        return paths.contains { touched.contains(where: $0.sharesHead) }
+        return paths.contains { touched.contains($0.head) }
     }
 
     /// `{a: 1, b: 2}` for the error of a duplicate key.

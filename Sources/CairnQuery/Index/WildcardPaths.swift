@@ -136,21 +136,16 @@ public struct WildcardPaths: Sendable {
     /// Whether every value at `path`, and with `below` everything under it, has a key.
     func covers(_ path: FieldPath, below: Bool) -> Bool {
         // A position in a path is no part of a key's path.
-        if path.components.contains(where: { $0.index != nil }) { return false }
-        if let subtree { return Self.begins(path, with: subtree) }
+        if path.hasPosition { return false }
+        if let subtree { return path.starts(with: subtree) }
         if path.head == "_id" { return includesID }
         let verdict = listed.verdict(path.components.map(\.name))
         return isInclusion ? verdict == .all : verdict == .none || verdict == .some && !below
     }
 
-    func mayChange(with touched: [String]) -> Bool {
+    func mayChange(with touched: [BSONString]) -> Bool {
         guard let subtree else { return true }
-        return (others + [subtree]).contains { touched.contains(where: $0.sharesHead) }
-    }
-
-    private static func begins(_ path: FieldPath, with prefix: FieldPath) -> Bool {
-        path.components.count >= prefix.components.count
-            && zip(path.components, prefix.components).allSatisfy { $0.name == $1.name }
+        return (others + [subtree]).contains { touched.contains($0.head) }
     }
 
     // MARK: - Keys

@@ -12,9 +12,9 @@ public struct Projection: Sendable {
     public let isInclusion: Bool
     /// The array in front of the positional `$`, when the projection has one: its element comes from
     /// ``Filter/matchedArrayIndex(in:arrayPath:)``.
-    public let positionalPath: String?
+    public let positionalPath: FieldPath?
     /// The paths that are kept, when the projection does nothing else: what a covering index must have. `_id` included.
-    public let includedPaths: [String]?
+    public let includedPaths: [FieldPath]?
     /// The fields of a `find` that get what is known about a document. The caller gives it to
     /// ``addingMetadata(to:of:sort:recordID:)``.
     private var metadata: [(path: FieldPath, kind: Metadata)] = []
@@ -69,7 +69,7 @@ public struct Projection: Sendable {
     public func apply(_ document: Document, matchedIndex: Int? = nil) throws(QueryError) -> Document {
         guard let tree else { return document }
         let result = try tree.apply(to: document, .init(root: document))
-        guard let positionalPath, let path = try? FieldPath(positionalPath) else { return result }
+        guard let path = positionalPath else { return result }
         return try Self.narrowed(result, path.components[...], to: matchedIndex)
     }
 
@@ -129,8 +129,8 @@ struct ProjectionParser {
     private var mode: Mode?
     private var tree = ProjectionTree(keepsOthers: false)
     private var idNode: ProjectionTree.Node?
-    private(set) var positionalPath: String?
-    private(set) var includedPaths: [String] = []
+    private(set) var positionalPath: FieldPath?
+    private(set) var includedPaths: [FieldPath] = []
     private(set) var hasMoreThanInclusions = false
     private(set) var metadata: [(path: FieldPath, kind: Metadata)] = []
     /// `$slice` and the like neither keep nor drop the other fields.
@@ -163,16 +163,16 @@ struct ProjectionParser {
         case nil:
             // Part of it may be asked for.
             if isInclusion, tree.index(of: "_id") == nil {
-                try tree.insert(.include, at: FieldPath("_id"))
-                includedPaths.append("_id")
+                try tree.insert(.include, at: .id)
+                includedPaths.append(.id)
             }
-        case .exclude?: if !isInclusion { try tree.insert(.exclude, at: FieldPath("_id")) }
+        case .exclude?: if !isInclusion { try tree.insert(.exclude, at: .id) }
         case .include?:
             if isInclusion {
-                try tree.insert(.include, at: FieldPath("_id"))
-                includedPaths.append("_id")
+                try tree.insert(.include, at: .id)
+                includedPaths.append(.id)
             }
-        case .some(let node): try tree.insert(node, at: FieldPath("_id"))
+        case .some(let node): try tree.insert(node, at: .id)
         }
         tree.setKeepsOthers(!isInclusion)
         return tree
@@ -234,11 +234,11 @@ struct ProjectionParser {
         hasComputed = true
         hasMoreThanInclusions = true
         let node = ProjectionTree.Node.value(try ExpressionProgram(parsing: value, scope: &scope))
-        if path.string == "_id" { idNode = node } else { try tree.insert(node, at: path) }
+        if path == .id { idNode = node } else { try tree.insert(node, at: path) }
     }
 
     private mutating func insert(_ node: ProjectionTree.Node, at path: FieldPath) throws(QueryError) {
-        if path.string == "_id" {
+        if path == .id {
             guard idNode == nil else { throw QueryError(ErrorCode(31250), "Path collision at _id") }
             idNode = node
             return
@@ -249,7 +249,7 @@ struct ProjectionParser {
                 throw QueryError(ErrorCode(31253), "Cannot do inclusion on field \(path) in exclusion projection")
             }
             mode = .inclusion
-            includedPaths.append(path.string)
+            includedPaths.append(path)
         default:
             if mode == .inclusion {
                 throw QueryError(ErrorCode(31254), "Cannot do exclusion on field \(path) in inclusion projection")
@@ -340,7 +340,7 @@ struct ProjectionParser {
             throw QueryError(ErrorCode(31276), "Cannot specify more than one positional projection per query.")
         }
         let path = try ExpressionParser.fieldPath(name)
-        positionalPath = name
+        positionalPath = path
         hasMoreThanInclusions = true
         if mode == .exclusion {
             throw QueryError(ErrorCode(31253), "Cannot do inclusion on field \(name) in exclusion projection")

@@ -25,9 +25,9 @@ public struct Update: Sendable {
     private let arrayFilters: [String: ArrayFilter]
     private var alwaysPushes = false
     /// The array in front of the positional `$`, when a path has one: apply with ``Filter/matchedArrayIndex(in:arrayPath:)``.
-    public let positionalPath: String?
-    /// The paths that may change, cut before the first array step; nil when any may.
-    public let touchedPaths: [String]?
+    public let positionalPath: FieldPath?
+    /// The fields of the top level that may change; nil when any may.
+    public let touchedFields: [BSONString]?
     /// Levels of a document that is stored. A message may have more, so that commands and answers can hold it.
     public static let depthMax = 180
     /// Whether a result can be deeper than its parts were known to be.
@@ -49,10 +49,10 @@ public struct Update: Sendable {
                 body = .operators(parser.tree)
                 self.arrayFilters = parser.arrayFilters
                 positionalPath = parser.positionalPath
-                touchedPaths = parser.touchedPaths
+                touchedFields = parser.touchedFields
                 (checksDepth, alwaysPushes) = (parser.checksDepth, parser.alwaysPushes)
                 let byteCount = arrayFilters.reduce(document.byteCount) { $0 + $1.byteCount }
-                remains = .of((body, self.arrayFilters, touchedPaths), parsedFrom: byteCount)
+                remains = .of((body, self.arrayFilters, touchedFields), parsedFrom: byteCount)
                 return
             }
             for element in document where element.name.utf8.first == 0x24 {
@@ -90,7 +90,7 @@ public struct Update: Sendable {
         }
         self.arrayFilters = [:]
         positionalPath = nil
-        touchedPaths = nil
+        touchedFields = nil
     }
 
     /// The document as it is after the update.
@@ -139,7 +139,7 @@ public struct Update: Sendable {
         var result: Document
         switch body {
         case .replacement(let replacement):
-            let ids = filter.equalityFields.filter { $0.path.string == "_id" }
+            let ids = filter.equalityFields.filter { $0.path == .id }
             guard ids.count <= 1 else {
                 throw QueryError(
                     .notSingleValueField, "cannot infer query fields to set, path '_id' is matched twice")

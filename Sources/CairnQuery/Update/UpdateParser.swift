@@ -4,8 +4,8 @@ import CairnBSON
 struct UpdateParser {
     private(set) var tree = UpdateTree(path: "")
     private(set) var arrayFilters: [String: ArrayFilter] = [:]
-    private(set) var positionalPath: String?
-    private(set) var touchedPaths: [String] = []
+    private(set) var positionalPath: FieldPath?
+    private(set) var touchedFields: [BSONString] = []
     private(set) var checksDepth = false
     /// Whether a `$push` adds to every document, which counts as a change even if its `$slice` undoes it.
     private(set) var alwaysPushes = false
@@ -112,12 +112,11 @@ struct UpdateParser {
                     "Cannot have array filter identifier or positional element as the first path component: '\(path)'")
             }
             if part == "$" {
-                guard positionalPath == nil || positionalPath == parts[..<index].joined(separator: "."),
-                    !steps.contains(.matched)
-                else {
+                let array = FieldPath(unchecked: parts[..<index].joined(separator: "."))
+                guard positionalPath == nil || positionalPath == array, !steps.contains(.matched) else {
                     throw QueryError(.badValue, "Too many positional (i.e. '$') elements found in path '\(path)'")
                 }
-                positionalPath = parts[..<index].joined(separator: ".")
+                positionalPath = array
                 steps.append(.matched)
             } else if part == "$[]" {
                 steps.append(.each)
@@ -152,12 +151,7 @@ struct UpdateParser {
             checksDepth = checksDepth || array.document.exceedsDepth(Update.depthMax - steps.count)
         default: break
         }
-        var plain: [String] = []
-        for step in steps {
-            guard case .field(let component) = step, component.index == nil else { break }
-            plain.append(component.name.string)
-        }
-        touchedPaths.append(plain.joined(separator: "."))
+        if case .field(let component) = steps[0] { touchedFields.append(component.name) }
     }
 
     // MARK: Operands
@@ -191,7 +185,7 @@ struct UpdateParser {
         guard let target = value.asString?.string else {
             throw QueryError(.badValue, "The 'to' field for $rename must be a string: \(path): \(brief: value)")
         }
-        guard target != path else {
+        guard !target.hasBytes(of: path) else {
             throw QueryError(.badValue, "The source and target field for $rename must differ: \(path): \"\(target)\"")
         }
         for name in [path, target] where name.contains("$") {

@@ -19,7 +19,7 @@ extension ClientCommand {
     /// The same for all that a pipeline joins with or writes to, as its parser has read it.
     func reach(_ pipeline: Pipeline) throws(QueryError) {
         guard clearance != nil else { return }
-        for name in pipeline.foreignCollections { try reach(Namespace(trusted: database, name)) }
+        for name in pipeline.foreignCollections { try reach(Namespace(trusted: database, name.string)) }
         switch pipeline.output {
         case .merge(let merge)?: try reach(Namespace(trusted: merge.database ?? database, merge.collection))
         case .replace(let other, let collection)?: try reach(Namespace(trusted: other ?? database, collection))

@@ -36,8 +36,8 @@ final class Catalog: RouterPart {
     }
 
     /// Collections in the order of their names; nil when one is not remembered.
-    func cached(_ names: Set<String>, in database: String) -> [CollectionDescriptor]? {
-        let found = names.sorted().compactMap { known[Namespace(trusted: database, $0)] }
+    func cached(_ names: Set<BSONString>, in database: String) -> [CollectionDescriptor]? {
+        let found = names.sorted().compactMap { known[Namespace(trusted: database, $0.string)] }
         return found.count == names.count ? found : nil
     }
 

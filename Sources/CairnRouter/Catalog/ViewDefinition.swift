@@ -42,8 +42,8 @@ struct ViewDefinition {
     }
 
     /// The names of all that the view reads.
-    func references() throws(QueryError) -> Set<String> {
-        try parsed().foreignCollections.union([source])
+    func references() throws(QueryError) -> Set<BSONString> {
+        try parsed().foreignCollections.union([BSONString(source)])
     }
 
     private func parsed() throws(QueryError) -> Pipeline {

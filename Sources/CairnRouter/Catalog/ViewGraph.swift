@@ -8,10 +8,10 @@ struct ViewGraph {
     /// Views on the longest way from a view down to a collection, itself included.
     static let depthMax = 20
 
-    private var references: [String: Set<String>]
+    private var references: [BSONString: Set<BSONString>]
 
     /// - Parameter references: of each view by its name, what it reads.
-    init(_ references: [String: Set<String>]) {
+    init(_ references: [BSONString: Set<BSONString>]) {
         self.references = references
     }
 
@@ -19,10 +19,10 @@ struct ViewGraph {
     ///
     /// - Throws: `GraphContainsCycle` (5) when it would read itself, `ViewDepthLimitExceeded` (165) when a chain of
     ///   views would get longer than ``depthMax``.
-    mutating func set(_ name: String, reads collections: Set<String>) throws(QueryError) {
+    mutating func set(_ name: BSONString, reads collections: Set<BSONString>) throws(QueryError) {
         references[name] = collections
         if let way = cycle(through: name) {
-            throw QueryError(.graphContainsCycle, "View cycle detected: \(way.joined(separator: " => "))")
+            throw QueryError(.graphContainsCycle, "View cycle detected: \(way.map(\.string).joined(separator: " => "))")
         }
         let below = length(from: name, over: references)
         let above = length(from: name, over: reversed)
@@ -33,10 +33,10 @@ struct ViewGraph {
     }
 
     /// A way that leads from the view back to it.
-    private func cycle(through name: String) -> [String]? {
-        var seen: Set<String> = []
+    private func cycle(through name: BSONString) -> [BSONString]? {
+        var seen: Set<BSONString> = []
         // Each entry is a view on the way and those of its references that are still to be followed.
-        var way: [(name: String, next: [String])] = [(name, references[name]!.sorted())]
+        var way: [(name: BSONString, next: [BSONString])] = [(name, references[name]!.sorted())]
         while let last = way.indices.last {
             guard let next = way[last].next.popLast() else {
                 way.removeLast()
@@ -49,8 +49,8 @@ struct ViewGraph {
         return nil
     }
 
-    private var reversed: [String: Set<String>] {
-        var readers = references.mapValues { _ in Set<String>() }
+    private var reversed: [BSONString: Set<BSONString>] {
+        var readers = references.mapValues { _ in Set<BSONString>() }
         for (name, reads) in references {
             for read in reads where readers[read] != nil { readers[read]!.insert(name) }
         }
@@ -58,8 +58,8 @@ struct ViewGraph {
     }
 
     /// Views on the longest way from `name`, counted no further than one too many.
-    private func length(from name: String, over edges: [String: Set<String>]) -> Int {
-        var level: Set<String> = [name]
+    private func length(from name: BSONString, over edges: [BSONString: Set<BSONString>]) -> Int {
+        var level: Set<BSONString> = [name]
         var length = 0
         while !level.isEmpty, length <= Self.depthMax {
             length += 1

@@ -73,8 +73,7 @@ public struct Namespace: Hashable, Sendable, CustomStringConvertible {
 
     /// By their bytes, as the catalog and privileges tell names apart. Strings would take `é` for `e` with an accent.
     public static func == (left: Namespace, right: Namespace) -> Bool {
-        left.collection.utf8.elementsEqual(right.collection.utf8)
-            && left.database.utf8.elementsEqual(right.database.utf8)
+        left.collection.hasBytes(of: right.collection) && left.database.hasBytes(of: right.database)
     }
 
     public var description: String { "\(database).\(collection)" }

@@ -102,12 +102,12 @@ extension Definitions {
     private static func check(
         _ definition: ViewDefinition, as namespace: Namespace, beside entries: [CatalogEntry]
     ) throws(QueryError) {
-        var references: [String: Set<String>] = [:]
+        var references: [BSONString: Set<BSONString>] = [:]
         for entry in entries where entry.state == .ready {
             try WorkMeter.count(32)
             guard let view = try ViewDefinition(entry.descriptor) else { continue }
-            references[entry.descriptor.name] = try view.references()
-            if entry.descriptor.name == definition.source, view.collation != definition.collation {
+            references[BSONString(entry.descriptor.name)] = try view.references()
+            if entry.descriptor.name.hasBytes(of: definition.source), view.collation != definition.collation {
                 throw QueryError(
                     .optionNotSupportedOnView,
                     "View \(namespace) has another collation than the view \(entry.descriptor.namespace), which it reads"
@@ -115,6 +115,6 @@ extension Definitions {
             }
         }
         var graph = ViewGraph(references)
-        try graph.set(namespace.collection, reads: try definition.references())
+        try graph.set(BSONString(namespace.collection), reads: try definition.references())
     }
 }

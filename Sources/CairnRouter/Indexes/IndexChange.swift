@@ -98,11 +98,15 @@ struct IndexChange {
 
     /// The index's place among those of the collection; nil for the one on `_id`.
     private func place(in descriptor: CollectionDescriptor) throws(QueryError) -> Int? {
-        if name == descriptor.idIndexName || keyPattern.map({ Value.document($0) == ["_id": 1] }) == true { return nil }
+        if name?.hasBytes(of: descriptor.idIndexName) == true
+            || keyPattern.map({ Value.document($0) == ["_id": 1] }) == true
+        {
+            return nil
+        }
         let found = descriptor.indexes.indices.filter { position in
             let index = descriptor.indexes[position]
             if index.isInternal { return false }
-            if let name { return index.name == name }
+            if let name { return index.name.hasBytes(of: name) }
             return keyPattern.map { Value.document($0) == .document(index.key) } ?? false
         }
         guard let position = found.first else {

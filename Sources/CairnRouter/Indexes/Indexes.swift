@@ -248,7 +248,7 @@ package struct Indexes: CatalogClient {
         _ selector: Value, in descriptor: CollectionDescriptor
     ) throws(QueryError) -> Set<IndexID> {
         func named(_ name: String) throws(QueryError) -> IndexID {
-            if name == descriptor.idIndexName { throw QueryError(.invalidOptions, "cannot drop _id index") }
+            if name.hasBytes(of: descriptor.idIndexName) { throw QueryError(.invalidOptions, "cannot drop _id index") }
             guard let index = descriptor.index(named: name) else {
                 throw QueryError(.indexNotFound, "index not found with name [\(name)]")
             }

@@ -84,13 +84,13 @@ extension AggregateArguments {
 
     /// The collections in which the pipeline looks up equal fields, by a glance at its stages; nil when one may need a
     /// router.
-    var plainJoins: Set<String>? {
-        var joined: Set<String> = []
+    var plainJoins: Set<BSONString>? {
+        var joined: Set<BSONString> = []
         for stage in stages {
             guard stage.count == 1, let element = stage.first else { return nil }
             if Self.selfContained.contains(element.name.string) { continue }
             guard element.isNamed("$lookup"), let lookup = element.value.asDocument, lookup.count == 4,
-                let from = lookup["from"]?.stringValue,
+                let from = lookup["from"]?.asString,
                 lookup.contains("localField"), lookup.contains("foreignField"), lookup.contains("as")
             else { return nil }
             joined.insert(from)

@@ -25,7 +25,7 @@ struct Aggregation: CatalogClient {
             let owner = descriptor.soleOwner, let arguments = try? AggregateArguments(command), arguments.isPlain,
             arguments.batchSize != 0,
             let names = arguments.plainJoins,
-            names.allSatisfy({ command.mayReach(Namespace(trusted: command.database, $0)) }),
+            names.allSatisfy({ command.mayReach(Namespace(trusted: command.database, $0.string)) }),
             let joined = catalog.cached(names, in: command.database),
             joined.allSatisfy({ $0.groups == descriptor.groups })
         else { return false }

@@ -13,7 +13,7 @@ extension FindBody {
         let pattern: Document
         switch hint {
         case .document(let given)? where given["$natural"] == nil: pattern = given
-        case .string(let name)? where name.string == descriptor.idIndexName: pattern = ["_id": 1]
+        case .string(let name)? where name == descriptor.idIndexName: pattern = ["_id": 1]
         case .string(let name)?:
             guard let index = descriptor.index(named: name.string) else {
                 throw QueryError(

@@ -51,9 +51,9 @@ extension FindBody {
         switch hint {
         case nil: return ["_id": 1]
         case .document(let given)?: pattern = given
-        case .string(let name)? where name.string == descriptor.idIndexName: pattern = ["_id": 1]
+        case .string(let name)? where name == descriptor.idIndexName: pattern = ["_id": 1]
         case .string(let name)?:
-            guard let index = descriptor.indexes.first(where: { $0.name == name.string }) else { return nil }
+            guard let index = descriptor.index(named: name.string) else { return nil }
             pattern = index.key
         default: return nil
         }

@@ -115,14 +115,15 @@ struct VirtualCollections: CatalogClient {
                 ]
             }
         case "databases":
-            var primaries: [String: GroupID] = [:]
+            var primaries: [BSONString: GroupID] = [:]
             for entry in try await clientsEntries(context) {
                 let group = entry.descriptor.groups.first ?? GroupID(1)
-                primaries[entry.descriptor.database] = min(primaries[entry.descriptor.database] ?? group, group)
+                let database = BSONString(entry.descriptor.database)
+                primaries[database] = min(primaries[database] ?? group, group)
             }
             return primaries.sorted { $0.key < $1.key }.map { name, group in
                 [
-                    "_id": .text(name), "primary": .text("\(group)"), "partitioned": true,
+                    "_id": .string(name), "primary": .text("\(group)"), "partitioned": true,
                 ]
             }
         default: return nil

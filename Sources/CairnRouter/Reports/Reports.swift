@@ -65,16 +65,18 @@ package final class Reports: CatalogClient {
     /// leads.
     private func indexUses(of namespace: Namespace, _ context: CommandContext) async throws(QueryError) -> [Document] {
         guard let descriptor = try await catalog.collection(namespace, fresh: true, context) else { return [] }
-        var specifications: [String: Document] = [descriptor.idIndexName: descriptor.idIndex]
-        for index in descriptor.clientIndexes { specifications[index.name] = index.specification }
+        var specifications: [BSONString: Document] = [BSONString(descriptor.idIndexName): descriptor.idIndex]
+        for index in descriptor.clientIndexes { specifications[BSONString(index.name)] = index.specification }
         var documents: [Document] = []
-        var followers: [Value: [String: Int64]] = [:]
+        var followers: [Value: [BSONString: Int64]] = [:]
         for (shard, _, body) in await statisticsOfFollowers(of: descriptor, about: .indexUses, context) {
-            for use in IndexUsesReply(body).uses { followers[shard, default: [:]][use.name, default: 0] += use.count }
+            for use in IndexUsesReply(body).uses {
+                followers[shard, default: [:]][BSONString(use.name), default: 0] += use.count
+            }
         }
         for (shard, host, body) in try await statistics(of: descriptor, about: .indexUses, context) {
             var uses = IndexUsesReply(body).uses.map {
-                (name: $0.name, count: $0.count, since: $0.sinceMilliseconds, isReady: $0.isReady)
+                (name: BSONString($0.name), count: $0.count, since: $0.sinceMilliseconds, isReady: $0.isReady)
             }
             // A group hears of a collection with its first document.
             if uses.isEmpty { uses = specifications.keys.map { ($0, 0, clock.wallMilliseconds, true) } }
@@ -82,7 +84,7 @@ package final class Reports: CatalogClient {
                 let name = use.name
                 guard let specification = specifications[name] else { continue }
                 var document: Document = [
-                    "name": .text(name), "key": specification["key"] ?? .null,
+                    "name": .string(name), "key": specification["key"] ?? .null,
                     "host": host,
                     "accesses": [
                         "ops": .int64(use.count + (followers[shard]?[name] ?? 0)),
@@ -94,7 +96,7 @@ package final class Reports: CatalogClient {
                 documents.append(document)
             }
         }
-        return documents.sorted { ($0["name"]?.stringValue ?? "") < ($1["name"]?.stringValue ?? "") }
+        return documents.sorted { ($0["name"] ?? .null) < ($1["name"] ?? .null) }
     }
 
     /// What replicas say that do not lead, but take part in reads of several groups (``JointReader``). One that does

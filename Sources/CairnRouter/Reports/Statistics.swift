@@ -85,7 +85,7 @@ extension Reports {
             statistics.groups.append((group, part.count, part.size))
             for (name, size) in part.indexSizes {
                 statistics.indexSize += size
-                if let position = statistics.indexSizes.firstIndex(where: { $0.name == name }) {
+                if let position = statistics.indexSizes.firstIndex(where: { $0.name.hasBytes(of: name) }) {
                     statistics.indexSizes[position].size += size
                 } else {
                     statistics.indexSizes.append((name, size))

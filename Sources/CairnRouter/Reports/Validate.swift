@@ -1,5 +1,6 @@
 import CairnBSON
 import CairnProtocol
+import CairnQuery
 
 /// `validate`: every group compares its indexes with its documents, as they are at one version of the group.
 ///
@@ -50,7 +51,7 @@ private struct ValidationSummary {
         order.missing += part.order.missing
         order.extra += part.order.extra
         for index in part.indexes {
-            guard let position = indexes.firstIndex(where: { $0.name == index.name }) else {
+            guard let position = indexes.firstIndex(where: { $0.name.hasBytes(of: index.name) }) else {
                 indexes.append(index)
                 continue
             }
@@ -90,11 +91,14 @@ private struct ValidationSummary {
     func reply(for namespace: Namespace) -> Document {
         let errors = errors
         let byID: (String, Int64, Bool) = (
-            idIndex, records, invalid == 0 && indexes.allSatisfy { $0.name != idIndex || $0.missing + $0.extra == 0 }
+            idIndex, records,
+            invalid == 0 && indexes.allSatisfy { !$0.name.hasBytes(of: idIndex) || $0.missing + $0.extra == 0 }
         )
         let all =
             [byID]
-            + indexes.filter { $0.name != idIndex }.map { ($0.name, $0.entries, $0.missing == 0 && $0.extra == 0) }
+            + indexes.filter { !$0.name.hasBytes(of: idIndex) }.map {
+                ($0.name, $0.entries, $0.missing == 0 && $0.extra == 0)
+            }
         return [
             "ns": .text(namespace.description), "nInvalidDocuments": Reply.number(invalid),
             "nrecords": Reply.number(records), "nIndexes": .int32(Int32(all.count)),

@@ -1,6 +1,7 @@
 import CairnBSON
 import CairnBase
 import CairnProtocol
+import CairnQuery
 
 /// Reads the meta group's change log: what has become of collections, and what streams are told of that.
 ///
@@ -99,8 +100,10 @@ struct CatalogEvents {
         -> Change?
     {
         guard !new.isCopy else { return nil }
-        let made = new.clientIndexes.filter { index in !old.clientIndexes.contains { $0.name == index.name } }
-        let gone = old.clientIndexes.filter { index in !new.clientIndexes.contains { $0.name == index.name } }
+        let made = new.clientIndexes.filter { index in !old.clientIndexes.contains { $0.name.hasBytes(of: index.name) }
+        }
+        let gone = old.clientIndexes.filter { index in !new.clientIndexes.contains { $0.name.hasBytes(of: index.name) }
+        }
         guard !made.isEmpty || !gone.isEmpty else { return nil }
         let listed = BSONArray((made.isEmpty ? gone : made).map { .document($0.specification) })
         return Change(

@@ -98,7 +98,7 @@ struct OutputWriter: CatalogClient {
         if fields == ["_id"] { return }
         let descriptor = try await catalog.collection(target, fresh: true, context)
         let isUnique = descriptor?.indexes.contains { index in
-            index.isUnique && index.partialFilter == nil && Set(index.key.names.map(\.string)) == Set(fields)
+            index.isUnique && index.partialFilter == nil && Set(index.key.names) == Set(fields.map { BSONString($0) })
         }
         guard isUnique == true else {
             throw QueryError(ErrorCode(51183), "Cannot find index to verify that join fields will be unique")

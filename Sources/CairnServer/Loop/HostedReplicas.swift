@@ -2,6 +2,7 @@ import CairnBase
 import CairnControl
 import CairnDatabase
 import CairnProtocol
+import CairnQuery
 import CairnRaft
 import CairnReplica
 import CairnReplication
@@ -114,7 +115,7 @@ final class HostedReplicas {
     func engines(of name: String, in database: String) -> [(engine: Engine, collection: CollectionID)] {
         table.groupsInOrder.flatMap { group in
             // One that was replaced has the same name for a while.
-            group.database.descriptors.filter { $0.name == name && $0.database == database }
+            group.database.descriptors.filter { $0.name.hasBytes(of: name) && $0.database.hasBytes(of: database) }
                 .map { (group.database.engine, $0.id) }
         }
     }

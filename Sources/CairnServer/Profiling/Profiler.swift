@@ -43,7 +43,7 @@ final class Profiler: Sendable {
 
     fileprivate struct State {
         var settings = Settings()
-        var profiles: [String: Profile] = [:]
+        var profiles: [BSONString: Profile] = [:]
         var slow: Deque<Document> = []
     }
 
@@ -59,7 +59,7 @@ final class Profiler: Sendable {
         let isSlow = nanoseconds >= slowNanoseconds.load(ordering: .relaxed)
         guard isSlow || isProfiling.load(ordering: .relaxed) else { return nil }
         return state.withLock { state in
-            let profile = state.profiles[database]
+            let profile = state.profiles[BSONString(database)]
             let level = profile?.level ?? 0
             if profile?.filter != nil { return Interest(isLogged: true, isRecorded: level > 0, isFiltered: true) }
             let isSampled =
@@ -73,13 +73,13 @@ final class Profiler: Sendable {
     ///
     /// - Returns: whether it is to be logged.
     func add(_ record: Document, of database: String, _ interest: Interest) -> Bool {
-        if let filter = state.withLock({ $0.profiles[database]?.filter }) {
+        if let filter = state.withLock({ $0.profiles[BSONString(database)]?.filter }) {
             let now: Int64 = if case .date(let milliseconds)? = record["ts"] { milliseconds } else { 0 }
             let meter = WorkMeter(steps: Self.filterStepsMax)
             let matches = meter.run { try? filter.matches(record, nowMilliseconds: now) }
             guard matches == true, !meter.isSpent else { return false }
         }
-        if interest.isRecorded { state.withLock { $0.profiles[database]?.add(record) } }
+        if interest.isRecorded { state.withLock { $0.profiles[BSONString(database)]?.add(record) } }
         return interest.isLogged
     }
 
@@ -94,21 +94,24 @@ final class Profiler: Sendable {
     }
 
     /// The entries of a database's profile, oldest first.
-    func records(of database: String) -> [Document] { state.withLock { Array($0.profiles[database]?.records ?? []) } }
+    func records(of database: String) -> [Document] {
+        state.withLock { Array($0.profiles[BSONString(database)]?.records ?? []) }
+    }
 
     /// Empties a database's profile.
     ///
     /// - Returns: whether there was anything.
     /// - Throws: while the database is profiled.
     func drop(profileOf database: String) throws(QueryError) -> Bool {
-        try state.withLock { (state) throws(QueryError) in
-            guard let profile = state.profiles[database] else { return false }
+        let name = BSONString(database)
+        return try state.withLock { (state) throws(QueryError) in
+            guard let profile = state.profiles[name] else { return false }
             guard profile.level == 0 else {
                 throw QueryError(.illegalOperation, "turn off profiling before dropping system.profile collection")
             }
-            state.profiles[database]?.records = []
-            state.profiles[database]?.bytes = 0
-            state.forgetIdle(database)
+            state.profiles[name]?.records = []
+            state.profiles[name]?.bytes = 0
+            state.forgetIdle(name)
             return !profile.records.isEmpty
         }
     }
@@ -126,8 +129,9 @@ final class Profiler: Sendable {
     ///
     /// - Throws: when as many databases are profiled as can be.
     func apply(_ change: Change, to database: String) throws(QueryError) -> Document {
-        try state.withLock { (state) throws(QueryError) in
-            let former = state.profiles[database]
+        let name = BSONString(database)
+        return try state.withLock { (state) throws(QueryError) in
+            let former = state.profiles[name]
             var reply: Document = [
                 "was": .int32(Int32(former?.level ?? 0)),
                 "slowms": .int32(Int32(clamping: state.settings.slowMilliseconds)),
@@ -146,17 +150,17 @@ final class Profiler: Sendable {
                     throw QueryError(
                         .exceededMemoryLimit, "\(Self.databasesMax) databases are profiled on this node, its limit")
                 }
-                state.profiles[database] = Profile()
+                state.profiles[name] = Profile()
             }
-            if let level = change.level { state.profiles[database]?.level = level }
+            if let level = change.level { state.profiles[name]?.level = level }
             switch change.filter {
-            case .set(let filter)?: state.profiles[database]?.filter = filter
-            case .unset?: state.profiles[database]?.filter = nil
+            case .set(let filter)?: state.profiles[name]?.filter = filter
+            case .unset?: state.profiles[name]?.filter = nil
             case nil: break
             }
             if let slow = change.slowMilliseconds { state.settings.slowMilliseconds = slow }
             if let rate = change.sampleRate { state.settings.sampleRate = rate }
-            state.forgetIdle(database)
+            state.forgetIdle(name)
             slowNanoseconds.store(
                 state.settings.slowMilliseconds.multipliedReportingOverflow(by: 1_000_000).partialValue,
                 ordering: .relaxed)
@@ -169,10 +173,10 @@ final class Profiler: Sendable {
 
 extension Profiler.State {
     /// A database without level, filter and entries is as one that was never profiled.
-    fileprivate mutating func forgetIdle(_ database: String) {
-        guard let profile = profiles[database], profile.level == 0, profile.filter == nil, profile.records.isEmpty
+    fileprivate mutating func forgetIdle(_ name: BSONString) {
+        guard let profile = profiles[name], profile.level == 0, profile.filter == nil, profile.records.isEmpty
         else { return }
-        profiles[database] = nil
+        profiles[name] = nil
     }
 }
 

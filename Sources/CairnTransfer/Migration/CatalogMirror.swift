@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnQuery
 import CairnRouter
 
 /// Makes the cluster's collections, indexes and users what the source's are now.
@@ -36,8 +37,8 @@ final class CatalogMirror {
         let collections = try await source.collections(where: skips.keeps).map(skips.reduced)
         var obstacles = try await MigrationCheck(cluster: cluster).obstacles(
             among: collections.filter { wanted[$0.uuid] != $0 })
-        let own = Set(state.copies.values.map(\.definition.fullName))
-        for collection in collections where !own.contains(collection.fullName) {
+        let own = Set(state.copies.values.map { BSONString($0.definition.fullName) })
+        for collection in collections where !own.contains(BSONString(collection.fullName)) {
             guard let name = try? collection.namespace(), try await cluster.listing(of: name) != nil else { continue }
             obstacles.append(
                 Obstacle(name: collection.fullName, reason: "the cluster has it already; drop or rename it there"))
@@ -59,7 +60,9 @@ final class CatalogMirror {
             try state.save()
         }
         // By way of names that nothing has, since two collections may have exchanged theirs.
-        let renamed = state.inOrder.filter { wanted[$0.definition.uuid]?.fullName != $0.definition.fullName }
+        let renamed = state.inOrder.filter {
+            wanted[$0.definition.uuid]?.fullName.hasBytes(of: $0.definition.fullName) != true
+        }
         for copy in renamed {
             let aside = "tmp.migrate.\(String(XXH64.hash(copy.definition.uuid.data), radix: 16))"
             try await rename(copy, to: Namespace(database: copy.definition.database, collection: aside))

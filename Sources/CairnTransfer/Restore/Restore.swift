@@ -139,7 +139,8 @@ package final class Restore {
 
     /// Drops what earlier restores to the same names have left.
     private func dropLeftovers() async throws {
-        for (database, items) in Dictionary(grouping: items, by: \.name.database) {
+        for items in Dictionary(grouping: items, by: { BSONString($0.name.database) }).values {
+            let database = items[0].name.database
             let prefixes = Set(items.map { Self.stagingPrefix(for: $0.name) })
             for listed in try await cluster.documents(of: ["listCollections": 1, "nameOnly": true], in: database) {
                 guard let name = listed["name"]?.stringValue, let dot = name.lastIndex(of: "."),

@@ -2,6 +2,10 @@ import CairnBSON
 import CairnQuery
 import Testing
 
+extension FieldPath: ExpressibleByStringLiteral {
+    public init(stringLiteral path: String) { self.init(unchecked: path) }
+}
+
 /// A document from relaxed JSON, in which single quotes stand for double ones.
 func json(_ text: String) -> Document {
     do {

@@ -39,7 +39,7 @@ struct DocumentChange {
     ) throws -> WriteStep<ValidatedChange> {
         var valid = ValidatedChange(self, capped: capped)
         if !collection.indexes.isEmpty {
-            let entries = try IndexChanges.validate(self, touched: update?.touchedPaths, &write)
+            let entries = try IndexChanges.validate(self, touched: update?.touchedFields, &write)
             if let need = entries.need(orUse: { valid.entries = $0 }) { return .needs(need) }
             if let evicted = capped?.evictedEntries { valid.entries?.add(evicted) }
         }

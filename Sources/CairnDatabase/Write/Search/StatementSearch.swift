@@ -21,7 +21,7 @@ struct StatementSearch {
     private var bytesSeen = 0
     private(set) var found: [Int: FoundRecords] = [:]
     /// Statements that need the whole collection, by the field that they want a value in, and by the value's encoding.
-    private var byValue: [String: [[UInt8]: [Wanted]]] = [:]
+    private var byValue: [BSONString: [[UInt8]: [Wanted]]] = [:]
     /// The statement that was looked for before, what that found, and what was written since.
     var repeated: (index: Int, found: FoundRecords?, recent: RecentRecords?)?
 
@@ -51,9 +51,9 @@ struct StatementSearch {
         let plan = try Planner(collection: collection, view: view, collation: collation)
             .plan(filter, sort: sort, limit: 1, hint: hint)
         if !isRepeated, case .collection(descending: false) = plan.access, order == nil || plan.providesSort,
-            collation == nil, let (path, value) = Self.distinguishing(filter)
+            collation == nil, let (field, value) = Self.distinguishing(filter)
         {
-            byValue[path, default: [:]][KeyEncoding.encode(value), default: []].append(
+            byValue[field, default: [:]][KeyEncoding.encode(value), default: []].append(
                 Wanted(index: index, filter: filter, sort: order))
             return
         }
@@ -89,11 +89,11 @@ struct StatementSearch {
     }
 
     /// A field of the document itself that has to have one value, which says much about whether a document matches.
-    private static func distinguishing(_ filter: Filter) -> (path: String, value: Value)? {
-        for path in filter.constrainedPaths where !path.utf8.contains(UInt8(ascii: ".")) {
+    private static func distinguishing(_ filter: Filter) -> (field: BSONString, value: Value)? {
+        for path in filter.constrainedPaths where path.components.count == 1 {
             switch filter.equality(on: path) {
             case nil, .null, .undefined, .array, .regex, .document: continue
-            case let value?: return (path, value)
+            case let value?: return (path.head, value)
             }
         }
         return nil
@@ -101,11 +101,11 @@ struct StatementSearch {
 
     /// Walks over the collection once for each field that the remaining statements want a value in.
     mutating func searchTogether() throws {
-        for (path, wanted) in byValue.sorted(by: { $0.key < $1.key }) { try search(path, wanted) }
+        for (field, wanted) in byValue.sorted(by: { $0.key < $1.key }) { try search(field, wanted) }
         byValue = [:]
     }
 
-    private mutating func search(_ path: String, _ statements: [[UInt8]: [Wanted]]) throws {
+    private mutating func search(_ field: BSONString, _ statements: [[UInt8]: [Wanted]]) throws {
         var left = statements
         let before = effort
         let source = RecordSource(view: view, collection: collection, access: .collection(descending: false))
@@ -113,7 +113,7 @@ struct StatementSearch {
         while !left.isEmpty, try source.next() {
             let document = source.document
             bytesSeen += document.byteCount
-            guard let value = document[path] else { continue }
+            guard let value = document[field] else { continue }
             for value in [value] + (value.asArray.map(Array.init) ?? []) {
                 key.removeAll(keepingCapacity: true)
                 KeyEncoding.append(value, to: &key)

@@ -37,7 +37,7 @@ struct Expiry {
     typealias Found = (key: [UInt8], document: Document, entry: [UInt8])
 
     func records(_ view: ReadView, bytesMax: Int) throws -> Step {
-        let past: Document = [index.paths[0]: ["$lte": .date(milliseconds: beforeMilliseconds)]]
+        let past: Document = [index.paths[0].string: ["$lte": .date(milliseconds: beforeMilliseconds)]]
         var bounds = IndexBounds(index, try Filter(parsing: past))
         if let resume, bounds.hasRange, let range = bounds.ranges.first, bounds.ranges.count == 1,
             range.lower.lexicographicallyPrecedes(resume), resume.lexicographicallyPrecedes(range.upper)
