@@ -3,16 +3,15 @@ import CairnBSON
 /// The distinct values of a path, as the `distinct` command collects them: arrays count as their elements.
 public struct Distinct: Sendable {
     private let path: FieldPath
-    private let collation: Collation?
-    private var seen: Set<Value> = []
+    private var found: DistinctValues
+
     /// In the order of their first appearance.
-    public private(set) var values: [Value] = []
-    private var byteCount = 0
+    public var values: [Value] { found.values }
 
     /// - Parameter collation: values that it holds for equal count once, and the first to come is shown.
     public init(path: String, collation: Collation? = nil) throws(QueryError) {
         self.path = try FieldPath(lenient: path)
-        self.collation = collation
+        found = DistinctValues(collation)
     }
 
     /// - Throws: code 17217 when the values no longer fit into one reply.
@@ -30,33 +29,12 @@ public struct Distinct: Sendable {
         for (row, _) in classes.members { try add(classes.document(row)) }
     }
 
-    /// Takes in values that another part of the collection has found.
-    public mutating func add(value: Value) throws(QueryError) {
-        try WorkMeter.count(bytes: MemorySize.of(value))
-        try WorkMeter.pass(over: value, under: collation)
-        let key = collation?.folded(value)
-        guard !seen.contains(key ?? value) else { return }
-        let kept = value.compacted()
-        seen.insert(key ?? kept)
-        values.append(kept)
-        switch value {
-        case .document, .array, .string, .binary: byteCount += value.encodedBytes.count + 8
-        case .int32: byteCount += 12
-        case .int64, .double, .date, .timestamp: byteCount += 16
-        case .objectID: byteCount += 20
-        default: byteCount += 24
-        }
-        guard byteCount < 16 << 20 else {
-            throw QueryError(ErrorCode(17217), "distinct too big, 16mb cap")
-        }
-    }
-
     private mutating func collect(_ value: Value, from index: Int) throws(QueryError) {
         if index == path.components.count {
             if case .array(let array) = value {
-                for element in array { try add(value: element) }
+                for element in array { try found.add(element) }
             } else {
-                try add(value: value)
+                try found.add(value)
             }
             return
         }
@@ -73,5 +51,41 @@ public struct Distinct: Sendable {
             }
         default: break
         }
+    }
+}
+
+/// Each of some values once, as many as the reply to `distinct` has room for.
+package struct DistinctValues: Sendable {
+    private let collation: Collation?
+    private var seen: ValueTable
+    /// In the order of their first appearance.
+    private(set) var values: [Value] = []
+    private var byteCount = 0
+
+    /// - Parameter collation: values that it holds for equal count once, and the first to come is kept.
+    package init(_ collation: Collation?) { (self.collation, seen) = (collation, ValueTable(collation)) }
+
+    /// - Throws: code 17217 when the values no longer fit into one reply.
+    package mutating func add(_ value: Value) throws(QueryError) {
+        try WorkMeter.count(bytes: MemorySize.of(value))
+        try WorkMeter.pass(over: value, under: collation)
+        guard seen.insert(value).isNew else { return }
+        values.append(value.compacted())
+        switch value {
+        case .document, .array, .string, .binary: byteCount += value.encodedBytes.count + 8
+        case .int32: byteCount += 12
+        case .int64, .double, .date, .timestamp: byteCount += 16
+        case .objectID: byteCount += 20
+        default: byteCount += 24
+        }
+        guard byteCount < 16 << 20 else {
+            throw QueryError(ErrorCode(17217), "distinct too big, 16mb cap")
+        }
+    }
+
+    package func sorted() throws(QueryError) -> BSONArray {
+        var array = ArrayBuilder()
+        for number in try seen.sortedNumbers() { array.append(values[number]) }
+        return array.finish()
     }
 }

@@ -8,9 +8,12 @@ import CairnStorage
 extension Query {
     /// What a stage may hold of one part. Several parts are under way, and one that needs more leaves too much.
     private static let heldBytesMax = 8 << 20
-    /// What a part may leave: so many bytes in any case, and else one document of four, and bytes that have room in memory many times.
+    /// What a part may leave: so many bytes in any case, and else bytes that have room in memory many times, in
+    /// documents that are less work to put together than they were to make.
     private static let leftBytesAnyway = 64 << 10
     private static let leftBytesMax = 1 << 20
+    /// What it takes to put one of them together with the others.
+    private static let stepsOfLeftDocument = 64
 
     /// The results of a pipeline over what `source` would bring, once all parts are put together.
     ///
@@ -50,12 +53,13 @@ extension Query {
         source.source.expectAll()
         let results = AggregateStream(source: source, pipeline: pipeline)
         let stream: any DocumentStream = pipeline.rankedSort == nil ? results : RankedStream(results)
+        let (meter, steps) = (WorkMeter.current, WorkMeter.current?.stepsLeft ?? 0)
         var left: [Document] = []
         var bytes = 0
         while let document = try stream.next() {
             left.append(document)
             bytes += document.byteCount
-            let isLittle = bytes <= leftBytesMax && left.count <= source.matched / 4
+            let isLittle = bytes <= leftBytesMax && left.count * stepsOfLeftDocument <= steps - (meter?.stepsLeft ?? 0)
             guard isLittle || bytes <= leftBytesAnyway else { return nil }
         }
         return left

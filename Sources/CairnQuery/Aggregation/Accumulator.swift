@@ -17,6 +17,8 @@ class Accumulator {
     /// What ``merge(_:)`` of another takes.
     func partial() -> Value { preconditionFailure("an accumulator without partial") }
     func merge(_ partial: Value) throws(QueryError) { preconditionFailure("an accumulator without merge") }
+    /// As ``merge(_:)`` of the partial result of one of its own kind.
+    func absorb(_ other: Accumulator) throws(QueryError) { try merge(other.partial()) }
     func result() -> Value { preconditionFailure("an accumulator without result") }
 }
 
@@ -78,9 +80,12 @@ struct ExactSum {
 
     private var double: Double {
         if let special { return special }
-        // The conversion of 128 bits is generic, and takes far longer.
-        return (Int64(exactly: whole).map { Double($0) } ?? Double(whole)) + (high + low)
+        return (Int64(exactly: whole).map { Double($0) } ?? wholeDouble) + (high + low)
     }
+
+    /// The conversion of 128 bits is generic and takes long. Inlined, it would be done before it is known to be needed.
+    @inline(never)
+    private var wholeDouble: Double { Double(whole) }
 
     var value: Value {
         switch widest {
@@ -90,7 +95,7 @@ struct ExactSum {
             return .decimal128(sum + wholeDecimal)
         case .double: return .double(double)
         case .int32, .int64:
-            guard let number = Int64(exactly: whole) else { return .double(Double(whole)) }
+            guard let number = Int64(exactly: whole) else { return .double(wholeDouble) }
             return Numbers.narrowed(number, widest)
         }
     }
@@ -117,15 +122,25 @@ struct ExactSum {
         return builder.finish()
     }
 
-    mutating func merge(_ partial: Document) {
-        if let kind = partial["k"]?.intExactly.flatMap(Numbers.Kind.init(rawValue:)) { widen(kind) }
-        let upper = partial["h"]?.int64Exactly ?? 0
+    mutating func add(_ other: ExactSum) {
+        widen(other.widest)
+        whole += other.whole
+        add(other.high)
+        low += other.low
+        if let more = other.special { special = (special ?? 0) + more }
+        if let more = other.decimal { decimal = (decimal ?? .zero) + more }
+    }
+}
+
+extension ExactSum {
+    /// Reads a ``partial``.
+    init(_ partial: Document) {
+        widest = partial["k"]?.intExactly.flatMap(Numbers.Kind.init(rawValue:)) ?? .int32
         let lower = UInt64(bitPattern: partial["l"]?.int64Exactly ?? 0)
-        whole += Int128(upper) << 64 | Int128(lower)
-        add(partial["d"]?.numericDouble ?? 0)
-        low += partial["e"]?.numericDouble ?? 0
-        if let other = partial["s"]?.numericDouble { special = (special ?? 0) + other }
-        if case .decimal128(let other)? = partial["m"] { decimal = (decimal ?? .zero) + other }
+        whole = Int128(partial["h"]?.int64Exactly ?? 0) << 64 | Int128(lower)
+        (high, low) = (partial["d"]?.numericDouble ?? 0, partial["e"]?.numericDouble ?? 0)
+        special = partial["s"]?.numericDouble
+        if case .decimal128(let sum)? = partial["m"] { decimal = sum }
     }
 }
 
@@ -137,7 +152,8 @@ final class SumAccumulator: Accumulator {
         if let value { try sum.add(value, times: times) }
     }
     override func partial() -> Value { .document(sum.partial) }
-    override func merge(_ partial: Value) { if let document = partial.asDocument { sum.merge(document) } }
+    override func merge(_ partial: Value) { if let document = partial.asDocument { sum.add(ExactSum(document)) } }
+    override func absorb(_ other: Accumulator) { if let other = other as? Self { sum.add(other.sum) } }
     override func result() -> Value { sum.value }
 }
 
@@ -158,8 +174,13 @@ final class AverageAccumulator: Accumulator {
     override func partial() -> Value { .document(["s": .document(sum.partial), "n": .int64(count)]) }
     override func merge(_ partial: Value) {
         guard let document = partial.asDocument else { return }
-        if let other = document["s"]?.asDocument { sum.merge(other) }
+        if let other = document["s"]?.asDocument { sum.add(ExactSum(other)) }
         count += document["n"]?.int64Exactly ?? 0
+    }
+    override func absorb(_ other: Accumulator) {
+        guard let other = other as? Self else { return }
+        sum.add(other.sum)
+        count += other.count
     }
     override func result() -> Value { count == 0 ? .null : sum.mean(of: count) }
 }
@@ -242,20 +263,18 @@ final class PushAccumulator: Accumulator {
 
 final class SetAccumulator: Accumulator {
     private let collation: Collation?
-    private var seen: Set<Value> = []
+    private var seen: ValueTable
     private var values: [Value] = []
 
-    init(collation: Collation? = nil) { self.collation = collation }
+    init(collation: Collation? = nil) { (self.collation, seen) = (collation, ValueTable(collation)) }
 
     override func add(_ value: Value?) throws(QueryError) {
         guard let value else { return }
         try WorkMeter.pass(over: value, under: collation)
-        let key = collation?.folded(value)
-        guard !seen.contains(key ?? value) else { return }
-        let kept = value.compacted()
-        seen.insert(key ?? kept)
-        values.append(kept)
-        byteCount += MemorySize.of(kept) + 96
+        let before = seen.byteCount
+        guard seen.insert(value).isNew else { return }
+        values.append(value.compacted())
+        byteCount += MemorySize.of(value) + seen.byteCount - before + 48
     }
     override func add(_ value: Value?, times _: Int) throws(QueryError) { try add(value) }
     override func partial() -> Value { result() }
@@ -284,11 +303,17 @@ final class DeviationAccumulator: Accumulator {
     }
     override func partial() -> Value { .document(["n": .int64(count), "m": .double(mean), "s": .double(squares)]) }
     override func merge(_ partial: Value) {
-        guard let document = partial.asDocument, let other = document["n"]?.int64Exactly, other > 0 else { return }
-        let otherMean = document["m"]?.numericDouble ?? 0
+        guard let document = partial.asDocument, let other = document["n"]?.int64Exactly else { return }
+        add(other, mean: document["m"]?.numericDouble ?? 0, squares: document["s"]?.numericDouble ?? 0)
+    }
+    override func absorb(_ other: Accumulator) {
+        if let other = other as? Self { add(other.count, mean: other.mean, squares: other.squares) }
+    }
+    private func add(_ other: Int64, mean otherMean: Double, squares otherSquares: Double) {
+        guard other > 0 else { return }
         let total = count + other
         let delta = otherMean - mean
-        squares += (document["s"]?.numericDouble ?? 0) + delta * delta * Double(count) * Double(other) / Double(total)
+        squares += otherSquares + delta * delta * Double(count) * Double(other) / Double(total)
         mean += delta * Double(other) / Double(total)
         count = total
     }

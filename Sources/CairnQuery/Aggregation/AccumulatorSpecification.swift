@@ -1,7 +1,9 @@
 import CairnBSON
 
 /// One field of a `$group`: its name, what it accumulates, and how.
-struct AccumulatorSpecification: Sendable {
+///
+/// It is an object, so that a stage copies a reference for each document and not all of this.
+final class AccumulatorSpecification: Sendable {
     enum Kind: Sendable {
         case sum, average, count, minimum, maximum, first, last, push, addToSet, mergeObjects
         case deviation(isSample: Bool)
@@ -24,7 +26,7 @@ struct AccumulatorSpecification: Sendable {
     ]
 
     /// - Throws: code 15952 for an accumulator that does not exist, 40234 for what is none.
-    init(name: BSONString, parsing value: Value, scope: inout VariableScope) throws(QueryError) {
+    convenience init(name: BSONString, parsing value: Value, scope: inout VariableScope) throws(QueryError) {
         guard !name.utf8.contains(0x2E) else {
             throw QueryError(ErrorCode(40235), "The field name '\(name)' cannot contain '.'")
         }

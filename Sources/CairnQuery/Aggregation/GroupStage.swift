@@ -40,7 +40,7 @@ final class GroupRunner: BlockingRunner {
     private let bytesMax: Int
     /// Groups whose ids it holds for equal are one, under the id that came first.
     private let collation: Collation?
-    private var places: [Value: Int] = [:]
+    private var places: ValueTable
     private var ids: [Value] = []
     private var accumulators: [Accumulator] = []
     private var bytes = 0
@@ -89,7 +89,7 @@ final class GroupRunner: BlockingRunner {
         columns = specification.accumulators.map { Column($0, isMerge: isMerge, &fields) }
         (self.isMerge, self.fields) = (isMerge, fields)
         bytesMax = context.groupBytesMax
-        collation = context.collation
+        (collation, places) = (context.collation, ValueTable(context.collation))
         share = MemoryShare(context.memory)
         spill = context.spill
         super.init(upstream)
@@ -98,7 +98,7 @@ final class GroupRunner: BlockingRunner {
     override var spillCount: Int? { runs?.count ?? 0 }
 
     override func finishInput() throws(QueryError) {
-        places = [:]
+        defer { places = ValueTable(collation) }
         guard runs != nil else { return }
         try spillGroups()
         merge = try runs?.merged()
@@ -190,14 +190,13 @@ final class GroupRunner: BlockingRunner {
     /// The number of the group with an id, which is made if there is none.
     @inline(__always)
     private func place(of id: Value) throws(QueryError) -> Int {
-        let key = collation?.folded(id)
-        if let known = places[key ?? id] { return known }
-        let kept = id.compacted()
-        places[key ?? kept] = ids.count
-        ids.append(kept)
+        let before = places.byteCount
+        let (number, isNew) = places.insert(id)
+        guard isNew else { return number }
+        ids.append(id.compacted())
         for column in specification.accumulators { accumulators.append(try column.makeAccumulator(group: id)) }
-        bytes += MemorySize.of(id) + 64 + columns.count * 96
-        return ids.count - 1
+        bytes += MemorySize.of(id) + places.byteCount - before + 32 + columns.count * 96
+        return number
     }
 
     @inline(__always)
@@ -250,10 +249,9 @@ final class GroupRunner: BlockingRunner {
     private func add(
         _ document: Document, _ count: Int, to accumulator: Accumulator, at index: Int
     ) throws(QueryError) {
-        let all = specification.accumulators
-        let columns = all.span
-        guard isMerge else { return try accumulator.add(try columns[index].input(of: document), times: count) }
-        if let partial = document[columns[index].name] { try accumulator.merge(partial) }
+        let column = specification.accumulators[index]
+        guard isMerge else { return try accumulator.add(try column.input(of: document), times: count) }
+        if let partial = document[column.name] { try accumulator.merge(partial) }
     }
 
     /// Writes partial results of all groups out, and forgets them.
@@ -261,11 +259,8 @@ final class GroupRunner: BlockingRunner {
         guard let spill else { throw Self.memoryExceeded("$group", bytesMax) }
         guard !ids.isEmpty else { return }
         let width = specification.accumulators.count
-        let keys = ids.map { collation?.folded($0) ?? $0 }
         let run = try spill.makeRun()
-        var order = Array(ids.indices)
-        try order.meteredSort { Value.compare(keys[$0], keys[$1]) < 0 }
-        for place in order {
+        for place in try places.sortedNumbers() {
             var builder = DocumentBuilder()
             builder.append("i", ids[place])
             builder.appendArray("p") { partials in
@@ -273,7 +268,7 @@ final class GroupRunner: BlockingRunner {
             }
             try run.append(builder.finish())
         }
-        places = [:]
+        places = ValueTable(collation)
         ids = []
         accumulators = []
         bytes = 0

@@ -19,7 +19,7 @@ final class AccumulatedColumn: WindowColumn {
     private var frame: WindowFrame
     private var window = 0..<0
     /// Partial results over the documents from each of the first ones up to the middle; that of the first comes last.
-    private var front: [Value] = []
+    private var front: [Accumulator] = []
     /// Over the documents from the middle on.
     private var back: Accumulator
     private var whole: Value?
@@ -58,8 +58,8 @@ final class AccumulatedColumn: WindowColumn {
         try slide(to: target)
         guard let first = front.last else { return back.result() }
         let both = try make()
-        try both.merge(first)
-        try both.merge(back.partial())
+        try both.absorb(first)
+        try both.absorb(back)
         try WorkMeter.count(bytes: both.byteCount)
         return both.result()
     }
@@ -89,18 +89,15 @@ final class AccumulatedColumn: WindowColumn {
     private func turnOver() throws(QueryError) {
         guard window.count * 256 <= bytesMax else { throw StageRunner.memoryExceeded("$setWindowFields", bytesMax) }
         front.reserveCapacity(window.count)
-        var behind: Value?
         var bytes = 0
         for index in window.reversed() {
             let accumulator = try make()
             try accumulator.add(try input(index))
-            if let behind { try accumulator.merge(behind) }
-            let partial = accumulator.partial()
+            if let behind = front.last { try accumulator.absorb(behind) }
             try WorkMeter.count(bytes: accumulator.byteCount)
             bytes += accumulator.byteCount
             if bytes > bytesMax { throw StageRunner.memoryExceeded("$setWindowFields", bytesMax) }
-            front.append(partial)
-            behind = partial
+            front.append(accumulator)
         }
         back = try make()
     }
@@ -234,7 +231,7 @@ final class IntegralAccumulator: Accumulator {
             let x = start[0], let y = start[1], let lastX = end[0], let lastY = end[1]
         else { return }
         join((x, y))
-        if let other = document["a"]?.asDocument { area.merge(other) }
+        if let other = document["a"]?.asDocument { area.add(ExactSum(other)) }
         last = (lastX, lastY)
     }
 

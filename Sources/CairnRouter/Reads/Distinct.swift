@@ -60,20 +60,13 @@ extension Reads {
     ) async throws(QueryError) -> Document {
         let bytesMax = options.replyBytesMax
         return try await work.offloadIfLong(context) { () throws(QueryError) in
-            // By what is compared: under a collation the first of several equal values is shown.
-            var seen: [Value: Value] = [:]
+            var union = DistinctValues(collation)
             for part in parts {
-                // Values are hashed more than once, which takes longer than to copy them.
+                // Values are hashed and sorted, which takes longer than to copy them.
                 try WorkMeter.count(bytes: 8 * part.byteCount)
-                for value in DistinctReply(part).values {
-                    try WorkMeter.count(8)
-                    let key = collation?.folded(value) ?? value
-                    if seen[key] == nil { seen[key] = value }
-                }
+                for value in DistinctReply(part).values { try union.add(value) }
             }
-            try WorkMeter.count(seen.count * 16)
-            let sorted = seen.sorted { Value.compare($0.key, $1.key) < 0 }.map(\.value)
-            let reply: Document = ["values": .array(BSONArray(sorted)), "ok": 1.0]
+            let reply: Document = ["values": .array(try union.sorted()), "ok": 1.0]
             guard reply.byteCount <= bytesMax else { throw Self.distinctTooBig }
             return reply
         }
