@@ -199,9 +199,10 @@ import Testing
             .on(2, ["a": 1, "b": -1]), of: CollectionID(8), flags: [], readySince: Version(rawValue: 1))
         let document: Document = ["_id": "key", "a": [1, "x", nil], "b": 2.5]
         let record = KeySpace.idKey(CollectionID(8), id: "key")
-        let (entries, isMultikey) = try index.entries(of: document, record: record, bytesMax: 1_000)
+        let (entries, flags) = try index.entries(of: document, record: record, bytesMax: 1_000)
         #expect(entries.count == 3)
-        #expect(isMultikey)
+        #expect(flags.hasArrays(inField: 0) && !flags.hasArrays(inField: 1))
+        #expect(flags.stored(at: .previous) == .multikey && IndexFlags.multikey.hasArrays(inField: 1))
         for entry in entries {
             let back = KeySpace.recordKey(
                 ofEntry: entry.key[...], collection: CollectionID(8), descending: [false, true])

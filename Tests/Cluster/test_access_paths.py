@@ -1,8 +1,10 @@
 """An index changes what a query reads, and never what it answers. Each query is asked of a twin without indexes too."""
 
+import itertools
 import random
 
 import pytest
+from bson import Regex
 from closed import code
 
 VALUES = [None, 0, 1, 2, 2.5, 7, "a", "b", True, {"k": 1}]
@@ -106,6 +108,49 @@ def test_counts_and_skips_by_keys_meet_each_document_once(twins):
         found = list(twins.indexed.find(query))
         assert (len(found), list(twins.indexed.find(query, skip=250, limit=9))) == (count, found[250:259])
     assert twins.examined(count="indexed", query={"a": 2})[1] == 0
+
+
+@pytest.mark.parametrize("arrays", [[], [[], [None], ["ab", "b"], [{"k": None}]]], ids=["plain", "arrays"])
+def test_null_and_prefixes_are_counted_by_keys(twins, arrays):
+    texts = ["a", "ab", "ab\0", "abc", "ac", "Ab", "x\nab", Regex("^ab")]
+    twins.fill(scattered(600, a=VALUES + texts + arrays), "a", "a.k", "a.1")
+    patterns = [Regex("^ab"), Regex("^ab", "i"), Regex("^ab", "m"), Regex("^ab?"), Regex("^ab$"), Regex("^")]
+    for path in ("a", "a.k", "a.1"):
+        for condition in [None, {"$in": [None, 2, patterns[0]]}, {"$regex": "^a", "$gt": "ab"}, *patterns]:
+            twins.agree(lambda collection, query={path: condition}: collection.count_documents(query))
+    assert twins.examined(count="indexed", query={"a": patterns[0]})[1] == 0
+    assert arrays or twins.examined(count="indexed", query={"a": None})[1] == 0
+
+
+@pytest.mark.parametrize("arrays", [None, "a", "b", "c"])
+def test_an_index_gives_orders_behind_lists_and_beside_arrays(twins, arrays):
+    fields = {name: [None, 0, 1, 2, 3, "x"] for name in "abc"}
+    if arrays:
+        fields[arrays] += [[], [1, 3], [2, 0, 2]]
+    twins.fill(scattered(900, **fields), [("a", 1), ("b", -1), ("n", 1), ("c", 1)])
+    conditions = [1, None, {"$in": [3, 1, "x"]}, {"$gt": 0, "$lte": 2}, {"$exists": True}]
+    orders = [{"n": 1}, {"n": -1}, {"b": -1, "n": 1}, {"b": 1, "n": -1}, {"b": 1, "n": 1}, {"a": -1, "b": 1, "n": -1}]
+    chance = random.Random(1)
+    for a, b, order in itertools.product(conditions, conditions, orders):
+        query = {"a": a, "b": b} | chance.choice([{}, {"n": {"$gt": 100, "$lt": 700}}, {"c": 2}])
+        options = chance.choice([{}, {"skip": 3, "limit": 5}, {"batch_size": 20, "projection": {"_id": 0, "n": 1}}])
+        twins.agree(lambda c, query=query, order=order, options=options: list(c.find(query, sort=order, **options)))
+        first = [{"$match": query}, {"$sort": order}, {"$group": {"_id": "$b", "n": {"$first": "$n"}}}]
+        twins.agree(lambda c, first=first: by_text(c.aggregate(first)))
+        twins.agree(lambda c, query=query: c.count_documents(query))
+    listed = {"a": {"$in": [1, 2, 3]}, "b": {"$in": [1, 2]}, "n": {"$gte": 200, "$lt": 800}}
+    for _ in range(3):
+        twins.agree(lambda c: c.find_one_and_delete(listed, sort={"n": -1}))
+    keys, documents = twins.examined(find="indexed", filter=listed, sort={"n": -1}, limit=2)
+    assert documents <= 12 and keys <= 36
+
+
+def test_an_index_gives_no_order_by_a_field_once_that_has_had_an_array(twins):
+    twins.fill(({"tags": [1, 2], "at": number} for number in range(100)), [("tags", 1), ("at", 1)])
+    assert twins.examined(find="indexed", filter={"tags": 1}, sort={"at": -1}, limit=1)[1] <= 6
+    twins.agree(lambda c: c.insert_one({"_id": 1, "tags": 1, "at": [-1, 200]}).inserted_id)
+    found = twins.agree(lambda c: list(c.find({"tags": 1, "at": {"$gt": 97, "$lt": 150}}).sort("at")))
+    assert [document["at"] for document in found] == [[-1, 200], 98, 99]
 
 
 def test_an_index_that_leads_to_most_documents_is_left_for_a_scan(db):

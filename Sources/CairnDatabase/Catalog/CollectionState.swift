@@ -40,7 +40,9 @@ final class IndexState: Sendable {
     /// Whether it is the index on `_id`, of either kind.
     var isOnID: Bool { id == .records || id == .ids }
     var isReady: Bool { flags.contains(.ready) }
-    var isMultikey: Bool { flags.contains(.multikey) }
+    var isMultikey: Bool { !flags.isDisjoint(with: .anyMultikey) }
+    /// Those in which a document may have several values.
+    var arrayFields: [Int] { isMultikey ? paths.indices.filter(flags.hasArrays) : [] }
     var collation: Collation? { extractor.collation }
     /// Per value of an entry, whether it descends. A wildcard field has two: the path and the value.
     var descending: [Bool] { extractor.isDescending }

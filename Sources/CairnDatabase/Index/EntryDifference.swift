@@ -4,7 +4,8 @@ import CairnStorage
 /// What the change of one document does to one index, as another thread hands it back.
 struct EntryDifference: Sendable {
     var changes = IndexChanges()
-    let isMultikey: Bool
+    /// In which way the new entries make the index multikey.
+    let flags: IndexFlags
     /// The key with which the entries end. An equal document may come again under another birth.
     let record: [UInt8]
 
@@ -14,7 +15,7 @@ struct EntryDifference: Sendable {
         _ options: GroupDatabaseOptions
     ) throws {
         self.record = record
-        isMultikey = try changes.add(index, record: record, old: old, new: new, options)
+        flags = try changes.add(index, record: record, old: old, new: new, options)
         if changes.singleCount > bulkAbove { changes = changes.inBulk }
     }
 }

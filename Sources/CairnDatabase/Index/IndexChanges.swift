@@ -41,28 +41,28 @@ struct IndexChanges {
         return batch
     }
 
-    /// - Returns: whether `new` makes the index multikey.
+    /// - Returns: in which way `new` makes the index multikey.
     @inline(__always)
     mutating func add(
         _ index: IndexState, record: [UInt8], old: Document?, new: Document?, _ options: GroupDatabaseOptions
-    ) throws -> Bool {
+    ) throws -> IndexFlags {
         let (first, firstRemoved, bytesMax) = (written.count, removed.count, options.indexEntryBytesMax)
         let before = try old.map { try index.entries(of: $0, record: record, bytesMax: bytesMax).entries } ?? []
-        let isMultikey =
-            try new.map { try index.appendEntries(of: $0, record: record, bytesMax: bytesMax, to: &written) } ?? false
+        let flags =
+            try new.map { try index.appendEntries(of: $0, record: record, bytesMax: bytesMax, to: &written) } ?? []
         if !before.isEmpty { keepDifference(from: before, since: first) }
         for place in first..<written.count {
             byteCount += written[place].key.count + written[place].value.count + Self.framingBytes
         }
         for place in firstRemoved..<removed.count { byteCount += removed[place].count + Self.framingBytes }
         guard byteCount <= options.changeBytesMax else { throw index.entriesTooLarge }
-        return isMultikey
+        return flags
     }
 
     /// The same by another thread's result.
-    mutating func add(_ difference: EntryDifference) -> Bool {
+    mutating func add(_ difference: EntryDifference) -> IndexFlags {
         add(difference.changes)
-        return difference.isMultikey
+        return difference.flags
     }
 
     /// Adds the entries of others.
@@ -119,13 +119,13 @@ extension IndexChanges {
                 continue
             }
             let (first, removedBefore) = (changes.written.count, changes.removed.count)
-            let isMultikey =
+            let flags =
                 if let difference = known?[index.id] {
                     changes.add(difference)
                 } else {
                     try changes.add(index, record: record, old: change.old, new: change.new, term.options)
                 }
-            if isMultikey, !index.isMultikey { changes.newFlags.append((index.id, .multikey)) }
+            if !index.flags.covers(flags) { changes.newFlags.append((index.id, flags)) }
             guard collection.refusesDuplicates(in: index) else { continue }
             let values = UniqueValues(of: change)
             if term.hasTransactions || !term.journals.isEmpty {

@@ -14,14 +14,14 @@ extension IndexState {
     /// - Parameters:
     ///   - document: the document; it has no entries when it is sparse or partial and the document is not meant.
     ///   - record: the key of the document's record.
-    /// - Returns: whether the index is multikey with them: an array is their cause, or a value is so long that they
-    ///   do not give its order.
+    /// - Returns: in which way the index is multikey with them: an array is their cause, or a value is so long that
+    ///   they do not give its order.
     /// - Throws: ``QueryError`` 171 for two arrays, 16766 for one under a hashed index, 17280 for an entry that is too long.
     func appendEntries(
         of document: Document, record: [UInt8], bytesMax: Int, to entries: inout [IndexEntry]
-    ) throws -> Bool {
+    ) throws -> IndexFlags {
         switch try extractor.extract(from: document) {
-        case .none: return false
+        case .none: return []
         case .plain(let fields):
             let key = try key(record: record, bytesMax: bytesMax) { key in
                 for number in fields.indices { append(fields[number].value, field: number, to: &key) }
@@ -29,8 +29,8 @@ extension IndexState {
             let tells = key.count <= StoredValue.bytesMax
             let value = tells ? EntryValue.make(self, id: document["_id"] ?? .null, fields: fields) : []
             entries.append(IndexEntry(key: key, value: value))
-            return key.count - record.count > StoredValue.bytesMax
-        case .spread(let extracted, let isMultikey):
+            return key.count - record.count > StoredValue.bytesMax ? .multikey : []
+        case .spread(let extracted, let arrays):
             var byteCount = 0
             var keys = try extracted.map { fields in
                 let key = try key(record: record, bytesMax: bytesMax) { append(fields, to: &$0) }
@@ -46,17 +46,17 @@ extension IndexState {
                 entries.append(IndexEntry(key: key, value: value))
                 last = key
             }
-            return isMultikey || keys.contains { $0.count > StoredValue.bytesMax }
+            return keys.contains { $0.count > StoredValue.bytesMax } ? .multikey : .arrays(in: arrays)
         }
     }
 
     /// What ``appendEntries(of:record:bytesMax:to:)`` appends and returns.
     func entries(
         of document: Document, record: [UInt8], bytesMax: Int
-    ) throws -> (entries: [IndexEntry], isMultikey: Bool) {
+    ) throws -> (entries: [IndexEntry], flags: IndexFlags) {
         var entries: [IndexEntry] = []
-        let isMultikey = try appendEntries(of: document, record: record, bytesMax: bytesMax, to: &entries)
-        return (entries, isMultikey)
+        let flags = try appendEntries(of: document, record: record, bytesMax: bytesMax, to: &entries)
+        return (entries, flags)
     }
 
     @inline(__always)

@@ -45,7 +45,7 @@ struct JointCollection: Sendable {
             var flags: IndexFlags = []
             // One that a group has made since is not used for what was there before.
             if parts.allSatisfy({ $0.collection.indexes[place].isReady(at: version) }) { flags.insert(.ready) }
-            if parts.contains(where: { $0.collection.indexes[place].isMultikey }) { flags.insert(.multikey) }
+            for part in parts { flags.formUnion(part.collection.indexes[place].flags.intersection(.anyMultikey)) }
             return IndexState(first.indexes[place], flags: flags)
         }
         self.parts = parts

@@ -146,14 +146,3 @@ enum SystemKey: Equatable {
         }
     }
 }
-
-/// What a group knows of one of its indexes besides the descriptor.
-struct IndexFlags: OptionSet, Hashable, Sendable {
-    let rawValue: UInt8
-    /// Every document of the group is in it, so queries may use it.
-    static let ready = IndexFlags(rawValue: 1)
-    /// Some document has, or had, more than one entry.
-    static let multikey = IndexFlags(rawValue: 2)
-    /// A leader that lacks the index's rules has written past it.
-    static let abandoned = IndexFlags(rawValue: 4)
-}

@@ -16,10 +16,9 @@ struct Candidate {
         return nil
     }
 
-    /// - Parameter sorted: whether the index gives the order backwards; nil when it does not give it.
-    init(_ index: IndexState, _ bounds: IndexBounds, sorted: Bool?, plan: Plan) {
+    init(_ index: IndexState, _ bounds: IndexBounds, givesOrder: Bool, plan: Plan) {
         self.plan = plan
-        rank = (bounds.pointFields, bounds.hasRange ? 1 : 0, sorted == nil ? 0 : 1, -index.descending.count)
+        rank = (bounds.pointFields, bounds.hasRange ? 1 : 0, givesOrder ? 1 : 0, -index.descending.count)
         isSingle =
             bounds.ranges.isEmpty
             || (index.descriptor.isUnique && bounds.pointFields == index.paths.count && bounds.ranges.count == 1)

@@ -20,8 +20,8 @@ struct IndexBounds {
     var hasRange = false
     /// In key order, disjoint.
     var ranges: [KeyRange] = []
-    /// Whether the leading points are one combination, so that what follows them in the index is in order.
-    var isSinglePrefix = true
+    /// Behind how many leading fields the ranges are merged (``SortMerge``); 0 where one comes after the other.
+    var mergedFields = 0
     /// Whether null, which stands for missing fields, is among the values of the first field.
     var includesMissing = true
     /// Whether a document without arrays may have several entries within the bounds.
@@ -53,18 +53,18 @@ struct IndexBounds {
         for field in 0..<(wildcard?.place ?? index.paths.count) {
             let path = index.paths[field]
             // Entries of one array's elements do not combine: a second field of the same array must not narrow the scan.
-            let root = path.head
-            if index.isMultikey, boundRoots.contains(root) { break }
+            let hasArrays = index.flags.hasArrays(inField: field)
+            if hasArrays, boundRoots.contains(path.head) { break }
             guard
                 let bounds = filter.bounds(
-                    on: path, multikey: index.isMultikey, collation: index.collation,
+                    on: path, multikey: hasArrays, collation: index.collation,
                     listedMax: field == 0 ? Self.listedMax : rangesMax),
                 bounds.intervals != [.everything]
             else { break }
             let isHashed = index.extractor.hashedField == field
             // Hashes are in no order: only points are found among them.
             if isHashed, !bounds.isPoints, !bounds.intervals.isEmpty { break }
-            boundRoots.insert(root)
+            if hasArrays { boundRoots.insert(path.head) }
             if field == 0 { includesMissing = Self.includesMissing(bounds.intervals) }
             if bounds.intervals.isEmpty {
                 isEmpty = true
@@ -95,13 +95,11 @@ struct IndexBounds {
                 }
             }
             pointFields = field + 1
-            isSinglePrefix = isSinglePrefix && bounds.intervals.count == 1
         }
         let bounded = index.paths.prefix(pointFields + (hasRange ? 1 : 0))
         isExact =
             wildcard == nil && index.collation == nil && index.extractor.hashedField == nil
-            && (!index.isMultikey || filter.isOneConditionOnElements)
-            && filter.keyedPaths?.allSatisfy(bounded.contains) == true
+            && filter.isDecided(byKeysAt: bounded, arrays: index.arrayFields.map { index.paths[$0] })
         if !hasRange, !isEmpty {
             ranges = prefixes.map { KeyRange(lower: $0, upper: ByteOrder.successor(ofPrefix: $0) ?? []) }
         }
@@ -168,6 +166,9 @@ struct IndexBounds {
     private static func hashed(_ intervals: [ValueInterval]) -> [ValueInterval] {
         intervals.map { ValueInterval(point: .int64(IndexKeyExtractor.hash($0.lower))) }
     }
+
+    /// Whether a field is pinned to one value.
+    func isConstant(_ field: Int) -> Bool { field < pointFields && fields[field].count == 1 }
 
     /// Whether the filter narrows the scan at all.
     var isBounded: Bool { pointFields > 0 || hasRange }

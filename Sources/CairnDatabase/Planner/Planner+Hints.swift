@@ -27,7 +27,7 @@ extension Planner {
                 return Plan(access: .collection(descending: false), providesSort: sort == nil)
             }
             let bounds = IndexBounds(index, filter)
-            return plan(index, bounds, sort, direction(index, bounds, sort))
+            return plan(index, bounds, sort)
         }
         let hinted = collection.indexes.filter { !$0.descriptor.isInternal }.filter { index in
             switch hint {
@@ -53,7 +53,7 @@ extension Planner {
         }
         if let window {
             let bounds = IndexBounds(index, try window.range(of: index))
-            return plan(index, bounds, sort, direction(index, bounds, sort))
+            return plan(index, bounds, sort)
         }
         let bounds = IndexBounds(index, filter)
         guard index.extractor.wildcard == nil || bounds.isBounded else {
@@ -62,6 +62,6 @@ extension Planner {
                 "error processing query: planner returned error :: caused by :: the hinted wildcard index has no key for "
                     + "what the filter asks for")
         }
-        return plan(index, bounds, sort, direction(index, bounds, sort))
+        return plan(index, bounds, sort)
     }
 }

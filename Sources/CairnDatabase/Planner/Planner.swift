@@ -123,11 +123,10 @@ struct Planner {
             }
             // That may be so for want of steps, and then no plan must be made of it.
             guard try covers(index, bounds, filter) else { return try WorkMeter.count() }
-            let direction = direction(index, bounds, sort)
-            guard bounds.isBounded || (sort != nil && direction != nil) || isPartial && isShort(index, bounds) else {
-                return
-            }
-            candidates.append(Candidate(index, bounds, sorted: direction, plan: plan(index, bounds, sort, direction)))
+            let plan = plan(index, bounds, sort)
+            let givesOrder = sort != nil && plan.providesSort
+            guard bounds.isBounded || givesOrder || isPartial && isShort(index, bounds) else { return }
+            candidates.append(Candidate(index, bounds, givesOrder: givesOrder, plan: plan))
         }
         for place in collection.indexes.indices { try consider(collection.indexes[place]) }
         if let index = collection.idIndex { try consider(index) }
@@ -235,13 +234,14 @@ struct Planner {
         return bytes > count * Self.largeDocumentBytes
     }
 
-    func plan(
-        _ index: IndexState, _ bounds: IndexBounds, _ sort: SortSpecification?, _ sortDescending: Bool?
-    ) -> Plan {
+    func plan(_ index: IndexState, _ bounds: IndexBounds, _ sort: SortSpecification?) -> Plan {
         guard !bounds.ranges.isEmpty else { return Plan(access: .nothing, providesSort: true) }
-        return Plan(
-            access: .index(index, bounds, descending: sortDescending ?? false),
-            providesSort: sort == nil || sortDescending != nil)
+        guard let order = IndexOrder(of: index, within: bounds, for: sort, collation) else {
+            return Plan(access: .index(index, bounds, descending: false), providesSort: sort == nil)
+        }
+        var bounds = bounds
+        bounds.mergedFields = order.mergedFields
+        return Plan(access: .index(index, bounds, descending: order.isReversed), providesSort: true)
     }
 
     func isUsable(_ index: IndexState) -> Bool {
@@ -261,30 +261,5 @@ struct Planner {
         }
         guard let partial = index.extractor.condition else { return true }
         return filter.implies(try partial.filter())
-    }
-
-    /// Whether the index gives the order read backwards (true) or forwards (false); nil when it does not give it.
-    func direction(_ index: IndexState, _ bounds: IndexBounds, _ sort: SortSpecification?) -> Bool? {
-        guard let sort, !index.isMultikey, bounds.isSinglePrefix, !bounds.mayRepeat, index.collation == collation else {
-            return nil
-        }
-        if let place = index.extractor.wildcard?.place {
-            guard sort.fields.count == 1, sort.fields[0].path == bounds.paths[place + 1] else { return nil }
-            return index.descending[place + 1] != sort.fields[0].isDescending
-        }
-        let pinned = Set(index.paths.prefix(bounds.pointFields))
-        var field = 0
-        var isReversed: Bool?
-        for wanted in sort.fields where !pinned.contains(wanted.path) {
-            while field < index.paths.count, pinned.contains(index.paths[field]) { field += 1 }
-            guard field < index.paths.count, index.paths[field] == wanted.path,
-                field != index.extractor.hashedField
-            else { return nil }
-            let reversed = index.descending[field] != wanted.isDescending
-            if let isReversed, isReversed != reversed { return nil }
-            isReversed = reversed
-            field += 1
-        }
-        return isReversed ?? false
     }
 }

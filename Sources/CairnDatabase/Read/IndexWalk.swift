@@ -9,6 +9,8 @@ final class IndexWalk {
     let covering: Covering?
     /// Set where it gives one entry of each value.
     let skipScan: SkipScan?
+    /// Set where it goes through its ranges side by side.
+    let merge: SortMerge?
     /// Whether a record may have several entries that are looked at.
     let mayRepeat: Bool
     /// Of the index, for each field.
@@ -29,6 +31,8 @@ final class IndexWalk {
 
     init(_ index: IndexState, _ bounds: IndexBounds, descending: Bool, covering: Covering?, runs: SkipScan.Runs?) {
         skipScan = runs.map { SkipScan($0, over: bounds.ranges, descending: descending) }
+        let pinned = Array(index.descending.prefix(bounds.mergedFields))
+        merge = pinned.isEmpty ? nil : SortMerge(bounds.ranges, behind: pinned, descending: descending)
         self.covering = covering
         self.index = index
         self.bounds = bounds
@@ -37,7 +41,9 @@ final class IndexWalk {
         self.descending = index.descending
         let isPoint = bounds.ranges.count == 1 && bounds.pointFields == index.descending.count
         // A document has each key once.
-        mayRepeat = bounds.mayRepeat || index.isMultikey && !(isPoint && index.extractor.wildcard == nil)
+        mayRepeat =
+            bounds.mayRepeat || index.isMultikey && index.extractor.wildcard != nil
+            || !index.arrayFields.allSatisfy(bounds.isConstant)
         valuesEnd = isPoint && index.extractor.wildcard == nil ? bounds.ranges[0].lower.count : nil
     }
 
@@ -45,6 +51,10 @@ final class IndexWalk {
     func next(in view: ReadView) throws -> RangeCursor? {
         if let skipScan {
             cursor = try skipScan.next(in: view)
+            return cursor
+        }
+        if let merge {
+            cursor = try merge.next(in: view)
             return cursor
         }
         let ranges = bounds.ranges
@@ -104,6 +114,17 @@ final class IndexWalk {
                 entryAt: cursor, of: collection, descending: descending, valuesEnd: valuesEnd,
                 keysExamined: keysExamined)
         else { throw undecodable }
+    }
+
+    /// The bytes of an entry by which it has its place in the walk.
+    func order(of entry: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
+        let values = entry.dropFirst(KeySpace.prefixBytes)
+        return merge?.order(of: values) ?? values
+    }
+
+    func allowDisk() {
+        skipScan?.allowDisk()
+        merge?.allowDisk()
     }
 
     /// Says that the cursor was moved on to the end of its range.

@@ -53,8 +53,9 @@ final class MergedSources {
         isByEntries = all.first?.goesByEntries ?? false
         let hasBirths = parts.first?.collection.hasBirths == true
         switch access {
-        case .index(let index, _, let descending):
-            fields = index.isClustered ? [] : Array(index.descending.prefix(sortedFields))
+        case .index(let index, let bounds, let descending):
+            fields =
+                index.isClustered ? [] : Array(index.descending.prefix(sortedFields).dropFirst(bounds.mergedFields))
             isByWholeEntry = hasBirths || !index.isClustered && sortedFields == index.descending.count
             isDescending = descending
         case .collection(let descending):
@@ -167,7 +168,7 @@ final class MergedSources {
             places[number].record = record.dropFirst(KeySpace.prefixBytes)
             if fields.isEmpty { return true }
         }
-        let values = (isByEntries ? source.lastEntry : source.entry).dropFirst(KeySpace.prefixBytes)
+        let values = source.order(of: isByEntries ? source.lastEntry : source.entry)
         if isByWholeEntry {
             places[number].order = values
             return true

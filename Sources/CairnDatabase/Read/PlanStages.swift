@@ -121,6 +121,7 @@ struct PlanStages {
                 keyUse == .asValues ? "DISTINCT_SCAN" : "IXSCAN", Self.description(of: index, bounds) + scan,
                 returned: isFiltered ? matched : nil,
                 filter: isFiltered ? asked : nil)
+            if bounds.mergedFields > 0 { add("SORT_MERGE", [("sortPattern", .document(arguments.sort ?? Document()))]) }
             // Entries that do not tell enough have their documents looked up after all.
             if keyUse == nil || (keyUse != .toCount && examined > 0) {
                 addFetch(bounds.isExact || isFiltered ? Document() : asked)
@@ -168,9 +169,14 @@ struct PlanStages {
         ]
         if let collation = index.collation { fields.append(("collation", .document(collation.document))) }
         fields.append(("isMultiKey", .bool(index.isMultikey)))
-        // Which of the fields the arrays are in is not kept.
-        if !index.isMultikey {
-            fields.append(("multiKeyPaths", .document(Document(pattern.map { ($0.name.string, [] as Value) }))))
+        // Where on a longer path an array is, is not kept.
+        let arrays = index.arrayFields.map { index.paths[$0].string }
+        let isTold = index.extractor.wildcard == nil && !index.flags.contains(.multikey)
+        if !index.isMultikey || isTold && index.arrayFields.allSatisfy({ index.paths[$0].components.count == 1 }) {
+            let paths = pattern.names.map { name in
+                (name.string, Value.array(arrays.contains { name == $0 } ? [.string(name)] : []))
+            }
+            fields.append(("multiKeyPaths", .document(Document(paths))))
         }
         return fields + [
             ("isUnique", .bool(index.descriptor.isUnique)), ("isSparse", .bool(index.descriptor.isSparse)),

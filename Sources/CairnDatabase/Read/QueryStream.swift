@@ -132,6 +132,8 @@ final class QueryStream: DocumentStream {
     /// Whether no document that the source brings has to be asked whether it matches.
     private let matchesAnyway: Bool
     private let sort: SortSpecification?
+    /// Whether documents have to be sorted that it finds.
+    let sorts: Bool
     private let projection: Projection?
     private var skip: Int
     /// How many documents a sort has to keep; nil for all.
@@ -198,11 +200,12 @@ final class QueryStream: DocumentStream {
                 filter, sort: sort, limit: arguments.wanted, hint: hint, window: hasWindow ? arguments.window : nil,
                 needs: needs)
         matchesAnyway = filter.isAlwaysTrue || choice.winner.isExact
+        sorts = sort != nil && !choice.winner.providesSort
         source = RecordSource(
             view: view, collection: collection, access: choice.winner.access,
             covering: needs.covering(by: choice.winner), runs: needs.runs(by: choice.winner), parts: parts,
             sortedFields: choice.winner.sortedFields(by: sort))
-        if let remaining, matchesAnyway, sort == nil || choice.winner.providesSort {
+        if let remaining, matchesAnyway, !sorts {
             source.expect(skipsEntries ? remaining : min(remaining, .max - skip) + skip)
         }
     }
@@ -231,6 +234,7 @@ final class QueryStream: DocumentStream {
         spill = nil
         memory = nil
         matchesAnyway = filter.isAlwaysTrue || choice.winner.isExact
+        sorts = sort != nil && !choice.winner.providesSort
         source = RecordSource(
             view: view, collection: collection, access: choice.winner.access,
             covering: needs.covering(by: choice.winner), runs: needs.runs(by: choice.winner), parts: parts,
@@ -259,7 +263,7 @@ final class QueryStream: DocumentStream {
     }
 
     func takeFound(_ count: Int, to documents: inout [Document]) throws {
-        let isAsFound = matchesAnyway && (sort == nil || plan.providesSort) && projection == nil
+        let isAsFound = matchesAnyway && !sorts && projection == nil
         guard isAsFound, remaining == nil, skip == 0, !returnsKey, !showsRecordID else { return }
         let before = documents.count
         try source.takeFound(count, to: &documents)
@@ -281,7 +285,9 @@ final class QueryStream: DocumentStream {
 
     func liftLimit() { source.liftLimit() }
 
-    var heldBytes: Int { (sorter == nil ? 0 : memory?.heldBytes ?? 0) + (sortedElsewhere?.heldBytes ?? 0) }
+    var heldBytes: Int {
+        source.heldBytes + (sorter == nil ? 0 : memory?.heldBytes ?? 0) + (sortedElsewhere?.heldBytes ?? 0)
+    }
 
     func rest(in store: any SpillStore) throws {
         try sorter?.rest(in: store)
@@ -331,7 +337,7 @@ final class QueryStream: DocumentStream {
     }
 
     private func nextInOrder() throws -> Document? {
-        guard let sort, !plan.providesSort else { return try nextMatch() }
+        guard sorts, let sort else { return try nextMatch() }
         if let sortedElsewhere { return try sortedElsewhere.next() }
         if sorter == nil {
             var sorter = DocumentSorter(sort, limit: wanted, bytesMax: sortBytesMax, spill: spill, memory: memory)
@@ -343,9 +349,6 @@ final class QueryStream: DocumentStream {
         }
         return try sorter?.next()
     }
-
-    /// Whether documents have to be sorted that it finds.
-    var sorts: Bool { sort != nil && !plan.providesSort }
 
     /// Whether all that its plan leads to is read before there is any answer.
     var readsEverything: Bool { isDrained || sorts }

@@ -48,12 +48,6 @@ struct ReadView {
         return (key, Document(trusted: bytes))
     }
 
-    /// Whether a key is known to be there without a look at the disk.
-    func hasInMemory(_ key: ArraySlice<UInt8>) throws -> Bool {
-        if let layers, let found = layers.lookup(key) { return found != nil }
-        return if case .value(_?) = try engine.getCached(key, at: version) { true } else { false }
-    }
-
     /// The keys from `lower` up to, and without, `upper`, in order or in reverse.
     ///
     /// - Parameter passedMax: with more entries of the engine between two keys, the cursor ends early and

@@ -121,19 +121,29 @@ final class RecordSource {
         case .nothing: []
         case .collection(let descending): rankOfRecord(descending: descending)
         case .tail: rankOfRecord(descending: false)
-        case .records: Self.rank(of: entry, descending: false)
-        case .index(let walk): Self.rank(of: entry, descending: walk.isDescending)
+        case .records: Self.rank(of: order(of: entry), descending: false)
+        case .index(let walk): Self.rank(of: order(of: entry), descending: walk.isDescending)
         case .union: [24, 16, 8, 0].map { UInt8(truncatingIfNeeded: position >> $0) } + (branch?.rank ?? [])
         case .merged: if case .merged(let source) = keyPlace { source.rank } else { [] }
         }
     }
 
     /// As ``rank`` for a scan in that direction, whatever has led to the document.
-    func rankOfRecord(descending: Bool) -> [UInt8] { Self.rank(of: recordKey, descending: descending) }
+    func rankOfRecord(descending: Bool) -> [UInt8] {
+        Self.rank(of: recordKey.dropFirst(KeySpace.prefixBytes), descending: descending)
+    }
+
+    /// The bytes of one of its entries by which that has its place among the others.
+    func order(of entry: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
+        if case .index(let walk) = way { walk.order(of: entry) } else { entry.dropFirst(KeySpace.prefixBytes) }
+    }
+
+    /// What it keeps in memory beyond a cursor.
+    var heldBytes: Int { if case .index(let walk) = way { walk.merge?.heldBytes ?? 0 } else { 0 } }
 
     /// No key begins with another, so their complements are in the reverse order.
     private static func rank(of key: ArraySlice<UInt8>, descending: Bool) -> [UInt8] {
-        descending ? key.dropFirst(KeySpace.prefixBytes).map { ~$0 } : Array(key.dropFirst(KeySpace.prefixBytes))
+        descending ? key.map { ~$0 } : Array(key)
     }
 
     private var openCursor: RangeCursor? {
@@ -238,7 +248,7 @@ final class RecordSource {
     func liftLimit() {
         view.limit?.lift()
         openCursor?.allowDisk()
-        if case .index(let walk) = way { walk.skipScan?.allowDisk() }
+        if case .index(let walk) = way { walk.allowDisk() }
         branch?.liftLimit()
         if case .merged(let sources) = way { sources.liftLimit() }
     }

@@ -118,38 +118,37 @@ extension Filter {
         }
     }
 
-    /// The paths that the filter is about, when the values there decide whether a document matches: comparisons with plain values
-    /// and nothing else. Then an index that has one key a document, and all these paths, needs no look at the document.
+    /// Whether one key of a document at these paths decides whether it matches, so that an index needs no look at it.
     ///
-    /// - Returns: nil when more than the values has to be known.
-    public var keyedPaths: Set<FieldPath>? {
-        var paths: Set<FieldPath> = []
-        func collect(_ node: FilterNode) -> Bool {
+    /// - Parameter arrays: those at which a document may have several keys. There one condition is decided by any one
+    ///   key, but two could hold of two elements.
+    public func isDecided(byKeysAt paths: ArraySlice<FieldPath>, arrays: [FieldPath]) -> Bool {
+        var isArrayAsked = false
+        func isDecided(_ path: FieldPath, _ predicate: Predicate) -> Bool {
+            guard paths.contains(path) else { return false }
+            guard arrays.contains(path) else { return Self.isDecidedByKey(predicate, hasArrays: path.hasPosition) }
+            defer { isArrayAsked = true }
+            return !isArrayAsked && !path.hasPosition && Self.isDecidedByKey(predicate, hasArrays: true)
+        }
+        func isDecided(_ node: FilterNode) -> Bool {
             switch node {
-            case .and(let nodes): return nodes.allSatisfy(collect)
-            case .path(let path, .allOnPath(let predicates)):
-                paths.insert(path)
-                return predicates.allSatisfy(Self.isDecidedByKey)
-            case .path(let path, let predicate):
-                paths.insert(path)
-                return Self.isDecidedByKey(predicate)
-            case .always, .or, .nor, .expression, .schema: return false
+            case .and(let nodes): nodes.allSatisfy(isDecided)
+            case .path(let path, .allOnPath(let predicates)): predicates.allSatisfy { isDecided(path, $0) }
+            case .path(let path, let predicate): isDecided(path, predicate)
+            case .always, .or, .nor, .expression, .schema: false
             }
         }
-        return collect(node) ? paths : nil
+        return isDecided(node)
     }
 
-    /// Whether it is one condition, on a path without positions. Then any one key of a document with arrays decides,
-    /// where two conditions could hold of two elements.
-    public var isOneConditionOnElements: Bool {
-        let conjuncts = conjuncts
-        return conjuncts.count == 1 && conjuncts[0].path.components.allSatisfy { $0.index == nil }
-    }
-
-    private static func isDecidedByKey(_ predicate: Predicate) -> Bool {
-        switch predicate {
-        case .equal(let value), .compare(_, let value): isKeyItself(value)
-        case .in(let set): set.patterns.isEmpty && set.values.allSatisfy(isKeyItself)
+    private static func isDecidedByKey(_ predicate: Predicate, hasArrays: Bool) -> Bool {
+        // An empty array has a key of null's, and is not null.
+        func isFoundByKey(_ value: Value) -> Bool { isKeyItself(value) || value.type == .null && !hasArrays }
+        return switch predicate {
+        case .equal(let value): isFoundByKey(value)
+        case .compare(_, let value): isKeyItself(value)
+        case .in(let set): set.patterns.allSatisfy(\.isPrefixAlone) && set.values.allSatisfy(isFoundByKey)
+        case .regex(let program): program.isPrefixAlone
         default: false
         }
     }

@@ -206,9 +206,11 @@ public struct IndexKeyExtractor: Sendable {
         case none
         /// One key, the values at the paths as the document has them.
         case plain([Field])
-        /// Keys for which an array was spread out, when `isMultikey`, or a wildcard followed. They may repeat: who
-        /// sorts them anyway finds that out for less.
-        case spread([[Value]], isMultikey: Bool)
+        /// Keys for which an array was spread out, or a wildcard followed. They may repeat: who sorts them anyway
+        /// finds that out for less.
+        ///
+        /// - Parameter arrays: a bit for each field that has led through an array, the first field's lowest.
+        case spread([[Value]], arrays: UInt32)
 
         /// Each one once.
         public var keys: [[Value]] {
@@ -221,7 +223,7 @@ public struct IndexKeyExtractor: Sendable {
             }
         }
 
-        public var isMultikey: Bool { if case .spread(_, true) = self { true } else { false } }
+        public var isMultikey: Bool { if case .spread(_, let arrays) = self { arrays != 0 } else { false } }
     }
 
     /// One value of a key.
@@ -253,7 +255,7 @@ public struct IndexKeyExtractor: Sendable {
                 var spread = ArraySpread(paths: paths, skipsMissing: isSparse)
                 try spread.run(document)
                 return isSparse && !spread.foundAny || spread.keys.isEmpty
-                    ? .none : .spread(spread.keys, isMultikey: spread.isMultikey)
+                    ? .none : .spread(spread.keys, arrays: spread.arrays)
             }
         }
         return isSparse && !isAnyThere ? .none : .plain(fields)
@@ -263,7 +265,7 @@ public struct IndexKeyExtractor: Sendable {
     @inline(never)
     private func followWildcard(in document: Document) throws(QueryError) -> Extraction? {
         guard let (keys, isMultikey) = try wildcard?.keys(of: document) else { return nil }
-        return .spread(keys, isMultikey: isMultikey)
+        return .spread(keys, arrays: isMultikey ? .max : 0)
     }
 }
 
@@ -279,7 +281,7 @@ private struct ArraySpread {
 
     let paths: [FieldPath]
     private(set) var keys: [[Value]] = []
-    private(set) var isMultikey = false
+    private(set) var arrays: UInt32 = 0
     private(set) var foundAny = false
 
     /// Whether there is no key of which all values are missing.
@@ -314,7 +316,7 @@ private struct ArraySpread {
                 .cannotIndexParallelArrays,
                 "cannot index parallel arrays [\(path.components[next - 1].name)] [\(arrayPrefix.last?.name ?? "")]")
         }
-        isMultikey = true
+        for case (let field, .open) in slots.enumerated() { arrays |= 1 << field }
         if array.isEmpty {
             try step(
                 slots.enumerated().map { index, slot in

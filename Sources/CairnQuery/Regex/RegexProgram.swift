@@ -9,6 +9,8 @@ struct RegexProgram: Sendable {
 
     /// Text that every string that matches begins with: what an index scan can be bounded by.
     var literalPrefix: [UInt8] { literal.isAnchored ? literal.text : [] }
+    /// Whether every string matches that begins with ``literalPrefix``.
+    var isPrefixAlone: Bool { literal.isAnchored && literal.isWhole }
 
     /// - Parameter options: MongoDB's letters: `i`, `m`, `s`, `x`; `u` is accepted and means nothing.
     init(pattern: String, options: String) throws(QueryError) {

@@ -326,7 +326,7 @@ struct WriteOperation {
     mutating func put(_ changes: IndexChanges, in collection: CollectionState) throws {
         for (id, new) in changes.newFlags {
             beginApplying()
-            let flags = term.catalog.flags(of: collection.id, id).union(new)
+            let flags = term.catalog.flags(of: collection.id, id).union(new.stored(at: term.catalog.level))
             try term.putSystem(.indexFlags(collection.id, id), [flags.rawValue])
         }
         if !term.options.defects.contains(.leaveOldIndexEntries) { for entry in changes.removed { delete(entry) } }

@@ -49,7 +49,7 @@ struct IndexBuildStep {
         return step
     }
 
-    /// Reads some documents and writes the entries that they lack in an index which writes maintain already.
+    /// Reads some documents and writes their entries into an index which writes maintain already.
     ///
     /// Steps may be repeated and may be split between leaders: an entry that is written again stays the same. The
     /// place to go on comes back with the answer, which is given only when what it rests on has committed.
@@ -93,7 +93,7 @@ struct IndexBuildStep {
         let isChecked = index.descriptor.isUnique && (isUnproven ?? !index.descriptor.isInternal)
         // Documents of the step itself may collide too, so the fields that it adds are remembered.
         var fields: [ArraySlice<UInt8>: Int] = [:]
-        let few = write.term.options.entriesOfDocumentAtOnce
+        let (few, level) = (write.term.options.entriesOfDocumentAtOnce, write.term.catalog.level)
         for (position, (key, document)) in records.enumerated() {
             let isLong = EntryEstimate.isMore(than: few, of: document, in: [index])
             // A document with many entries is a step of its own.
@@ -106,37 +106,31 @@ struct IndexBuildStep {
             // Only the entries of such a document are offloaded.
             let change = DocumentChange(
                 collection: collection, key: key, old: nil, new: document, statement: isLong ? 0 : nil)
-            var (own, isMultikey) = (IndexChanges(), false)
+            var own = IndexChanges()
             let made = try Self.addEntries(of: change, in: index, to: &own, &write)
-            if let need = made.need(orUse: { isMultikey = $0 }) { return need }
+            if let need = made.need(orUse: { flags.formUnion($0.stored(at: level)) }) { return need }
             if let need = try Self.lock(change, isChecked ? own.written : [], in: index, write) {
                 guard position > 0 else { return need }
                 end(before: position)
                 break
             }
-            if isMultikey { flags.insert(.multikey) }
             let values = UniqueValues(of: change)
             if isChecked,
                 let need = try values.validate(own.bulks.map { UniqueBulk($0, in: index, record: key) }, &write)
             {
                 return need
             }
-            // Some of those may be there. To write them again is quicker than to look.
-            added.bulks += own.bulks
-            added.byteCount += own.byteCount
-            for entry in own.written {
-                if isChecked {
-                    let first = fields.updateValue(position, forKey: index.uniquePart(of: entry.key, record: key))
-                    if let first, first != position {
-                        throw index.duplicate(entry.key, of: document, namespace: collection.descriptor.namespace)
-                    }
-                    if first == nil, let need = try values.validate(entry.key, in: index, isOneOfMany: false, &write) {
-                        return need
-                    }
+            for entry in own.written where isChecked {
+                let first = fields.updateValue(position, forKey: index.uniquePart(of: entry.key, record: key))
+                if let first, first != position {
+                    throw index.duplicate(entry.key, of: document, namespace: collection.descriptor.namespace)
                 }
-                // Entries lie all over the index. To write one again costs less than to ask the disk for it.
-                if try !write.view.hasInMemory(entry.key[...]) { added.written.append(entry) }
+                if first == nil, let need = try values.validate(entry.key, in: index, isOneOfMany: false, &write) {
+                    return need
+                }
             }
+            // Some of them may be there. To write them again is quicker than to look.
+            added.add(own)
         }
         return nil
     }
@@ -146,16 +140,16 @@ struct IndexBuildStep {
         records.removeSubrange(position...)
     }
 
-    /// - Returns: whether they make the index multikey.
+    /// - Returns: in which way they make the index multikey.
     private static func addEntries(
         of change: DocumentChange, in index: IndexState, to entries: inout IndexChanges, _ write: inout WriteOperation
-    ) throws -> WriteStep<Bool> {
+    ) throws -> WriteStep<IndexFlags> {
         try IndexChanges.prepareMany(of: change, in: [index], touched: nil, &write).then { known in
-            let isMultikey =
+            let flags =
                 try known?[index.id].map { entries.add($0) }
                 ?? entries.add(index, record: change.key, old: nil, new: change.new, write.term.options)
             let need = change.statement == nil ? nil : try change.validateSize(entries, (nil, nil, nil), &write)
-            return need.map(WriteStep.needs) ?? .ready(isMultikey)
+            return need.map(WriteStep.needs) ?? .ready(flags)
         }
     }
 
