@@ -2,6 +2,7 @@
 
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from conftest import size
@@ -93,3 +94,22 @@ def test_nobody_waits_for_them(cluster, documents):
     assert documents.estimated_document_count() == 0
     # Some ten milliseconds where there are processors to spare.
     in_time(longest < 1.5, f"a write took {longest:.1f} s")
+
+
+def test_F12_sharding_waits_for_a_statement_that_outlasts_its_patience(db):
+    """A copy keeps the groups quiet for five seconds at a time, and the statement takes about three times that."""
+    costly = {"$reduce": {"input": {"$range": [0, {"$add": ["$n", 20_000]}]}, "initialValue": 0, "in": "$$this"}}
+    change = [{"$set": {"n": {"$add": ["$n", 1]}, "last": costly}}]
+    sample, documents = (db.create_collection(name, placement="single") for name in ("sample", "documents"))
+    sample.insert_many({"n": 0} for _ in range(100))
+    began = time.monotonic()
+    sample.update_many({}, change)
+    count = int(100 * 15 / (time.monotonic() - began))
+    documents.insert_many({"n": 0} for _ in range(count))
+    with ThreadPoolExecutor(1) as pool:
+        changing = pool.submit(documents.update_many, {}, change)
+        while not changing.done() and not documents.find_one({"n": 1}):
+            time.sleep(0.05)
+        db.client.admin.command("shardCollection", documents.full_name, key={"_id": "hashed"})
+        assert changing.result().modified_count == count
+    assert documents.count_documents({"n": 1}) == count

@@ -141,7 +141,7 @@ private final class CollectionCopying: CatalogClient {
             copier.reader, copier.builds, from: original.descriptor, to: copy, withDocuments: !shape.keepsOrder,
             for: command)
         defer { transfer.end() }
-        let keepsUp = try await transfer.follow()
+        let keepsUp = try await transfer.follow(isPatient: !shape.yields)
         if shape.yields, !keepsUp {
             throw QueryError(.conflictingOperationInProgress, "\(source) is written to faster than it can be copied")
         }

@@ -83,7 +83,7 @@ final class CopyTransfer: RouterPart {
         for build in builds { progress.end(build) }
         for (_, cursors) in kept { caller.close(cursors) }
         kept = []
-        if quietSince != nil { for call in quietCalls(milliseconds: 0) { caller.tell(call) } }
+        endQuiet()
     }
 
     private var context: CommandContext { caller.step(of: command) }
@@ -92,11 +92,19 @@ final class CopyTransfer: RouterPart {
 
     /// Fills the copy while clients write, until little is missing.
     ///
+    /// - Parameter isPatient: whether it goes on for as long as a statement about many documents does, which the end
+    ///   of the copy would cut short.
     /// - Returns: false when much is: clients write faster than it can be copied.
-    func follow() async throws(QueryError) -> Bool {
-        var took = UInt64.max
-        for number in 1...Self.roundsMax {
-            if quietSince != nil { try await quiesce() }
+    func follow(isPatient: Bool) async throws(QueryError) -> Bool {
+        var (number, took) = (0, UInt64.max)
+        while number < Self.roundsMax {
+            number += 1
+            if quietSince != nil, try await !quiesce(), isPatient {
+                // Statements that have waited get their turn, and the rounds begin anew.
+                endQuiet()
+                await caller.sleep(nanoseconds: Self.quietPatienceNanoseconds)
+                number = 1
+            }
             makesWay = number <= Self.backgroundRoundsMax && quietSince == nil
             let began = clock.nanoseconds
             let versions = try await caller.agreedVersions(of: source.groups, for: source.id, context)
@@ -115,13 +123,17 @@ final class CopyTransfer: RouterPart {
                 if now - quietSince > Self.quietNanosecondsMax { break }
             } else if isLittle || (number >= Self.roundsBeforeQuiet && took <= Self.quietRoundNanosecondsMax) {
                 quietSince = now
+            } else if isPatient, number == Self.roundsMax - 1 {
+                quietSince = now
             }
         }
         return took <= Self.waitNanosecondsMax
     }
 
     /// Waits until no statement about many documents is under way, and sees to it that none begins; but not for long.
-    private func quiesce() async throws(QueryError) {
+    ///
+    /// - Returns: false when one still is.
+    private func quiesce() async throws(QueryError) -> Bool {
         let end = clock.nanoseconds + Self.quietPatienceNanoseconds
         while true {
             let milliseconds = Self.quietNanosecondsMax / 1_000_000
@@ -129,10 +141,14 @@ final class CopyTransfer: RouterPart {
             for result in await caller.ask(quietCalls(milliseconds: milliseconds), context) {
                 if try !QuiesceReply(reply(result).body).isQuiet { isQuiet = false }
             }
-            if isQuiet || clock.nanoseconds >= end { return }
+            if isQuiet || clock.nanoseconds >= end { return isQuiet }
             try context.checkInterruption()
             await caller.sleep(nanoseconds: options.retryPauseNanoseconds)
         }
+    }
+
+    private func endQuiet() {
+        if quietSince.take() != nil { for call in quietCalls(milliseconds: 0) { caller.tell(call) } }
     }
 
     private func quietCalls(milliseconds: UInt64) -> [GroupCall] {
