@@ -20,9 +20,10 @@ WITHIN = 4.0
 # Minutes.
 LOOPS = {"$sum": {"$map": {"input": {"$range": [0, 3_000_000]}, "in": {"$sum": {"$map": {"input": {"$range": [0, 3_000_000]}, "in": {"$add": ["$$this", 1]}}}}}}}
 
+# Conditions look at `_id`: a scan by columns evaluates them once for all documents that agree in what they look at.
 SLOW = {
-    "scan": {"find": "big", "filter": {"$expr": {"$eq": [{"$reduce": {"input": {"$range": [0, 400]}, "initialValue": 0, "in": {"$add": ["$$value", "$$this"]}}}, -1]}}},
-    "count": {"count": "big", "query": {"$expr": {"$eq": [{"$reduce": {"input": {"$range": [0, 400]}, "initialValue": 0, "in": {"$add": ["$$value", "$$this"]}}}, -1]}}},
+    "scan": {"find": "big", "filter": {"$expr": {"$eq": [{"$reduce": {"input": {"$range": [0, 400]}, "initialValue": "$_id", "in": {"$add": ["$$value", "$$this"]}}}, -1]}}},
+    "count": {"count": "big", "query": {"$expr": {"$eq": [{"$reduce": {"input": {"$range": [0, 400]}, "initialValue": "$_id", "in": {"$add": ["$$value", "$$this"]}}}, -1]}}},
     "group": {"aggregate": "big", "cursor": {}, "pipeline": [{"$unwind": "$list"}, {"$unwind": "$list2"}, {"$unwind": "$list3"}, {"$group": {"_id": "$list", "n": {"$sum": 1}}}]},
     "sort": {"aggregate": "big", "cursor": {}, "pipeline": [{"$set": {"key": {"$reduce": {"input": {"$range": [0, 300]}, "initialValue": "$_id", "in": {"$mod": [{"$add": [{"$multiply": ["$$value", 31]}, 7]}, 65521]}}}}}, {"$sort": {"key": 1}}, {"$limit": 5}]},
     "lookup": {"aggregate": "big", "cursor": {}, "pipeline": [{"$lookup": {"from": "big", "localField": "n", "foreignField": "n", "as": "same"}}, {"$group": {"_id": {"$size": "$same"}}}]},
@@ -31,7 +32,7 @@ SLOW = {
     "let": {"find": "big", "filter": {"$expr": {"$eq": ["$_id", "$$v"]}}, "let": {"v": LOOPS}},
     # Changes of many documents, which go on part by part.
     "update": {"update": "big", "updates": [{"q": {}, "multi": True, "u": [{"$set": {"v": {"$reduce": {"input": {"$range": [0, 4_000]}, "initialValue": 0, "in": {"$add": ["$$value", "$$this"]}}}}}]}]},
-    "delete": {"delete": "big", "deletes": [{"q": {"$expr": {"$eq": [{"$reduce": {"input": {"$range": [0, 400]}, "initialValue": 0, "in": {"$add": ["$$value", "$$this"]}}}, -1]}}, "limit": 0}]},
+    "delete": {"delete": "big", "deletes": [{"q": {"$expr": {"$eq": [{"$reduce": {"input": {"$range": [0, 400]}, "initialValue": "$_id", "in": {"$add": ["$$value", "$$this"]}}}, -1]}}, "limit": 0}]},
     "index": {"createIndexes": "big", "indexes": [{"key": {"list": 1, "n": 1, "_id": 1}, "name": "slow"}]},
 }
 

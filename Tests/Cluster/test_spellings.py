@@ -1,7 +1,7 @@
 """Names are bytes: a composed and a decomposed "é" are two names, though Swift's `String` takes them for one.
 
-Each scenario runs with these two, and with two plain names that sort the same way. The answers may differ in nothing but
-the names.
+Each scenario runs with these two, and with two plain names that sort the same way. The answers may differ in nothing
+but the names.
 """
 
 import uuid
