@@ -41,20 +41,23 @@ KNOWN = {
         r"(\d{16}|e\+\d\d).*'\$(avg|sum)': [^}]*'window'.*MongoDB:.*: -?0\.0\b"
     ),
     "MongoDB lets a difference of dates wrap around": r"Cairn: Failure.*date overflow in \$subtract.*MongoDB: \[",
-    "An event may name a field that $rename, or a $push that adds nothing, has given the value that it had": (
-        r"('\$rename'|'\$each': \[\]|'\$slice': 0).*Cairn: (?P<stored>\{'counts.*), 'events'.*MongoDB: (?P=stored)"
+    "An event may name a field that $rename, or a $push that keeps nothing new, has given the value that it had": (
+        r"('\$rename'|'\$each': \[\]|'\$slice': ).*Cairn: (?P<stored>\{'counts.*), 'events'.*MongoDB: (?P=stored)"
     ),
     "MongoDB's $graphLookup finds a field by an empty array only until it has cached that value": (
         r"\[\].*\[\].*'\$graphLookup'"
     ),
     "MongoDB keeps the place of a field that is missing from one expression and set by the next": (
-        r"\{'\$set': \{'(?P<field>\w)': .*\{'\$set': \{'(?P=field)': |'\$setField': \{'input': \{'x': '\$"
+        r"\{'\$set': \{'(?P<field>[\w.]+)': .*\{'\$set': \{'(?P=field)': |'\$setField': \{'input': \{'x': '\$"
     ),
     "It is not defined whether operands behind a null are evaluated": (
         r"\$(add|multiply|concat|bit|set[A-Z]).*Cairn: Failure.*'z': None"
     ),
     "Cairn adds no months to a date that is more than 290 million years away": (
         r"'\$dateAdd'.*Cairn: Failure\(code=5166406.*MongoDB: .*DatetimeMS\(-?9\d{18}\)"
+    ),
+    "MongoDB's $median and $percentile skip NaN in arrays and groups, and give it back where it stands alone": (
+        r"(nan|NaN).*'\$(median|percentile)'.*Cairn: .*None.*MongoDB: .*nan"
     ),
     "MongoDB prints no year outside 0 to 9999": r"MongoDB: Failure\(code=18537",
     "MongoDB refuses $not in a $pull, and an array filter that can never match": (
