@@ -5,7 +5,7 @@ struct IndexFlags: OptionSet, Hashable, Sendable {
     let rawValue: UInt8
     /// Every document of the group is in it, so queries may use it.
     static let ready = IndexFlags(rawValue: 1)
-    /// Some document has, or had, an array in a field that is not known, or a value too long for entries to be in order.
+    /// Some document has, or had, an array in an unknown field, or a value too long for entries to be in order.
     static let multikey = IndexFlags(rawValue: 2)
     /// A leader that lacks the index's rules has written past it.
     static let abandoned = IndexFlags(rawValue: 4)
