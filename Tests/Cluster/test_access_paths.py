@@ -145,6 +145,23 @@ def test_an_index_gives_orders_behind_lists_and_beside_arrays(twins, arrays):
     assert documents <= 12 and keys <= 36
 
 
+def test_merged_ranges_show_the_writes_of_their_transaction(twins):
+    twins.fill(({"a": number % 4, "n": number} for number in range(300)), [("a", 1), ("n", 1)])
+
+    def newest(collection):
+        def work(session):
+            collection.delete_one({"n": 298}, session=session)
+            collection.update_one({"n": 5}, {"$set": {"n": 400}}, session=session)
+            collection.insert_one({"_id": 1, "a": [1, 2], "n": 350}, session=session)
+            found = collection.find({"a": {"$in": [1, 2]}}, sort={"n": -1}, batch_size=7, session=session)
+            return [document["n"] for document in found]
+
+        with collection.database.client.start_session() as session:
+            return session.with_transaction(work)
+
+    assert twins.agree(newest)[:4] == [400, 350, 297, 294]
+
+
 def test_an_index_gives_no_order_by_a_field_once_that_has_had_an_array(twins):
     twins.fill(({"tags": [1, 2], "at": number} for number in range(100)), [("tags", 1), ("at", 1)])
     assert twins.examined(find="indexed", filter={"tags": 1}, sort={"at": -1}, limit=1)[1] <= 6
