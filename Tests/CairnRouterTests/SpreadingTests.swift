@@ -108,6 +108,43 @@ struct SpreadingTests {
         #expect(try await cluster.ok(["count": "users", "query": ["n": 3]])["n"] == 5_000)
     }
 
+    /// The seal is late, so that the quiet has run out, and comes when the first part of the change is done.
+    @Test func aChangeOfAllDocumentsThatBeginsJustBeforeTheSealIsNotCutShort() async throws {
+        let cluster = try await TestCluster.withUsers(5_000, for: .sharded)
+        try await cluster.ok(["count": "users"], router: 1)
+        let change = ClientCommand(test: [
+            "update": "users", "updates": [["q": [:], "u": ["$inc": ["n": 1]], "multi": true]],
+        ])
+        func isSeal(_ request: GroupRequest) -> Bool {
+            request.operation == .installDescriptor && InstallBody(request.body).yields
+        }
+        var changing: Task<Void, Never>?
+        var (reply, seals) = (Document(), 0)
+        cluster.delays = { request, group in
+            guard seals == 0, group != .meta else { return nil }
+            if request.operation == .update { return 11_000_000_000 }
+            guard isSeal(request), changing == nil else { return nil }
+            changing = routerTask { reply = await cluster.routers[1].run(change) }
+            return 12_000_000_000
+        }
+        cluster.onRequest = { request, group in
+            if isSeal(request) { seals += 1 }
+            if isSeal(request) || (request.operation == .update && group != .meta) {
+                cluster.groups[group]?.commits = seals > 0
+            }
+        }
+        var outcome = Document()
+        _ = try await cluster.runTogether([]) {
+            outcome = await cluster.spread(.sharded)
+            await changing?.value
+        }
+        #expect(outcome["ok"] == 1, "\(outcome)")
+        #expect(reply["n"] == 5_000 && reply["writeErrors"] == nil, "\(reply)")
+        #expect(seals == 2)
+        #expect(cluster.placement() == (6, false))
+        #expect(try await cluster.ok(["count": "users", "query": ["n": 1]])["n"] == 5_000)
+    }
+
     /// There is no gap between the changes, and each writes more than is copied meanwhile.
     @Test(arguments: [.sharded, .outgrown] as [CopyCause], 0..<2 as Range<UInt64>)
     func aCollectionIsSpreadAtTheFirstTryWhileClientsChangeAllOfItAgainAndAgain(

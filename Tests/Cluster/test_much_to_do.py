@@ -909,8 +909,7 @@ def test_F10_a_counter_that_no_index_finds(beside, db):
 
 def test_F11_writes_that_no_index_helps_beside_a_load(beside, db):
     count, is_over = size(100_000, 2_500_000), threading.Event()
-    # At the full size the searches take longer than the 15 s that a write has by default.
-    documents = beside.cluster.client(timeoutMS=300_000)[db.name].documents if FULL else db.documents
+    documents = db.documents
     fill(documents, count)
 
     def load():

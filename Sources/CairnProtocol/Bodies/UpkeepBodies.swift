@@ -7,13 +7,14 @@ package struct InstallBody: OperationBody {
 
     package init(_ document: Document) { self.document = document }
 
-    package init(descriptor: CollectionDescriptor, yields: Bool = false) {
-        document = yields ? descriptor.document.appending("yields", true) : descriptor.document
+    package init(descriptor: CollectionDescriptor) {
+        document = descriptor.isSealed ? descriptor.document.appending("yields", true) : descriptor.document
     }
 
     package func descriptor() throws(ProtocolError) -> CollectionDescriptor { try CollectionDescriptor(document) }
 
-    /// Whether it fails, with code 117, while a statement about many documents of the collection is under way.
+    /// Whether it fails, with code 117, while a statement about many documents of the collection is under way. A
+    /// seal does, which would cut the statement short.
     package var yields: Bool { document["yields"]?.asBool == true }
 
     /// - Parameter epoch: of the descriptor that the group has now.
@@ -30,10 +31,10 @@ package struct InstallBody: OperationBody {
 }
 
 extension GroupRequest {
-    package init(installing descriptor: CollectionDescriptor, yields: Bool = false) {
+    package init(installing descriptor: CollectionDescriptor) {
         self.init(
             .installDescriptor, collection: descriptor.id, epoch: descriptor.epoch,
-            body: InstallBody(descriptor: descriptor, yields: yields).document)
+            body: InstallBody(descriptor: descriptor).document)
     }
 }
 

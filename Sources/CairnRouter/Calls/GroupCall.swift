@@ -13,8 +13,8 @@ struct GroupCall {
     var descriptor: CollectionDescriptor?
     /// The one replica to ask, leader or not: a cursor lives where it was opened.
     var node: NodeID?
-    /// Whether it is to end when nobody waits for the answer, although it writes: one that changes many documents one
-    /// after the other.
+    /// Whether it is to end when nobody waits for the answer, although it writes: one that has no deadline, since it
+    /// looks at any number of documents.
     var endsWithCommand = false
 
     init(_ group: GroupID, _ request: GroupRequest, _ descriptor: CollectionDescriptor? = nil, at node: NodeID? = nil) {

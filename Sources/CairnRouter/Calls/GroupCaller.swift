@@ -129,7 +129,7 @@ package final class GroupCaller {
     ///
     /// When the command is cancelled meanwhile, reads are not waited for: their results are error 11601, and the groups
     /// are told to end them. Writes are waited for, because what becomes of them is not for the router to say; except
-    /// for those that change many documents (``GroupCall/endsWithCommand``).
+    /// for those that look at many documents (``GroupCall/endsWithCommand``).
     func ask(_ calls: [GroupCall], _ context: CommandContext) async -> [GroupResult] {
         await askNoting(calls, context).map(\.result)
     }
@@ -433,6 +433,9 @@ private final class Attempt {
             let waiting = isFirst ? caller.installations.end(descriptor, in: group) : []
             switch answer {
             case .success: start()
+            // A seal that a group refuses is taken back in the catalog.
+            case .failure(.error(let error)) where error.code == .conflictingOperationInProgress:
+                finish(.failure(.staleEpoch(current: descriptor.epoch)))
             case .failure: finish(answer)
             }
             caller.clock.forEachYielding(waiting) { $0() }

@@ -6,7 +6,8 @@ import CairnProtocol
 /// 1. *Copying*: clients read and write as ever; nobody else changes it in the catalog. A copy that yields
 ///    (``CopyShape``) leaves it *ready* meanwhile, so that others may.
 /// 2. *Sealed*: its groups refuse writes as if they came at an old epoch, so that routers ask again until there is a
-///    new one. What is copied now is all there is.
+///    new one. What is copied now is all there is. A group refuses the seal while a statement about many documents is
+///    under way, and the collection goes back to *copying*.
 /// 3. *Moving*: nobody owns its slots, so that reads wait as well: once the first write goes to the copy, none may see
 ///    the original.
 ///
@@ -21,13 +22,15 @@ extension Catalog {
         return try await store.replace(entry, ifEpoch: descriptor.epoch, in: .ready, context) ? entry : nil
     }
 
-    /// - Returns: the entry of the sealed collection, which its groups have to be told of.
-    func seal(_ entry: CatalogEntry, _ context: CommandContext) async throws(QueryError) -> CatalogEntry {
-        var sealed = entry.descriptor
-        sealed.isSealed = true
-        sealed.epoch += 1
-        return try await advance(
-            entry, to: CatalogEntry(sealed, state: .sealed, since: clock.wallMilliseconds), context)
+    /// - Returns: the new entry, which the collection's groups have to be told of.
+    func setSeal(
+        of entry: CatalogEntry, to isSealed: Bool, _ context: CommandContext
+    ) async throws(QueryError) -> CatalogEntry {
+        var next = entry.descriptor
+        next.isSealed = isSealed
+        next.epoch += 1
+        let state: CatalogEntry.State = isSealed ? .sealed : .copying
+        return try await advance(entry, to: CatalogEntry(next, state: state, since: clock.wallMilliseconds), context)
     }
 
     /// - Returns: the entry of the collection that nobody owns, which its groups have to be told of.

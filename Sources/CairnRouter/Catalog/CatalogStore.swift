@@ -123,13 +123,11 @@ struct CatalogStore: RouterPart {
     /// Gives every group that owns slots of the collection its newest descriptor. On return no group takes a write or
     /// answers a read by an older one.
     ///
-    /// - Parameter yields: whether it fails, with code 117, while an update or deletion of many documents is under way.
+    /// - Throws: code 117 for a sealed one, while an update or deletion of many documents is under way.
     func install(
-        _ descriptor: CollectionDescriptor, on groups: [GroupID]? = nil, yields: Bool = false, _ context: CommandContext
+        _ descriptor: CollectionDescriptor, on groups: [GroupID]? = nil, _ context: CommandContext
     ) async throws(QueryError) {
-        let request = await work.copying(descriptor.definitionBytes) {
-            GroupRequest(installing: descriptor, yields: yields)
-        }
+        let request = await work.copying(descriptor.definitionBytes) { GroupRequest(installing: descriptor) }
         var left = (groups ?? descriptor.groups)[...]
         var context = context
         while !left.isEmpty {
@@ -143,7 +141,7 @@ struct CatalogStore: RouterPart {
         }
     }
 
-    /// The descriptor bytes of one round of ``install(_:on:yields:_:)``. The groups of a node share one log, so small
+    /// The descriptor bytes of one round of ``install(_:on:_:)``. The groups of a node share one log, so small
     /// writes wait for all of them.
     private static let installedAtOnceBytes = 4 << 20
 }

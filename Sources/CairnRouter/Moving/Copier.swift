@@ -141,15 +141,34 @@ private final class CollectionCopying: CatalogClient {
             copier.reader, copier.builds, from: original.descriptor, to: copy, withDocuments: !shape.keepsOrder,
             for: command)
         defer { transfer.end() }
-        let keepsUp = try await transfer.follow(isPatient: !shape.yields)
-        if shape.yields, !keepsUp {
-            throw QueryError(.conflictingOperationInProgress, "\(source) is written to faster than it can be copied")
-        }
-        original = try await catalog.seal(original, context)
-        lease.hold(original)
-        try await store.install(original.descriptor, yields: shape.yields, context)
+        repeat {
+            let keepsUp = try await transfer.follow(original.descriptor, isPatient: !shape.yields)
+            if shape.yields, !keepsUp {
+                throw QueryError(
+                    .conflictingOperationInProgress, "\(source) is written to faster than it can be copied")
+            }
+        } while try await !seal()
         if shape.keepsOrder { try await copier.copy(source, into: temporary) }
         try await transfer.finish(original.descriptor)
+    }
+
+    /// - Returns: false, with the original open again, when a statement about many documents has slipped in: under a
+    ///   new leader, or after the quiet has run out.
+    private func seal() async throws(QueryError) -> Bool {
+        try await setSeal(to: true)
+        do throws(QueryError) {
+            try await store.install(original.descriptor, context)
+            return true
+        } catch  where error.code == .conflictingOperationInProgress && !shape.yields {
+            try await setSeal(to: false)
+            try await store.install(original.descriptor, context)
+            return false
+        }
+    }
+
+    private func setSeal(to isSealed: Bool) async throws(QueryError) {
+        original = try await catalog.setSeal(of: original, to: isSealed, context)
+        lease.hold(original)
     }
 
     private func takePlace(_ copy: CollectionDescriptor, _ temporary: Namespace) async throws(QueryError) {

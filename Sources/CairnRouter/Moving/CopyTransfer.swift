@@ -92,10 +92,12 @@ final class CopyTransfer: RouterPart {
 
     /// Fills the copy while clients write, until little is missing.
     ///
-    /// - Parameter isPatient: whether it goes on for as long as a statement about many documents does, which the end
-    ///   of the copy would cut short.
+    /// - Parameters:
+    ///   - present: the collection as its groups know it now.
+    ///   - isPatient: whether it goes on for as long as a statement about many documents does.
     /// - Returns: false when much is: clients write faster than it can be copied.
-    func follow(isPatient: Bool) async throws(QueryError) -> Bool {
+    func follow(_ present: CollectionDescriptor, isPatient: Bool) async throws(QueryError) -> Bool {
+        source = present
         var (number, took) = (0, UInt64.max)
         while number < Self.roundsMax {
             number += 1

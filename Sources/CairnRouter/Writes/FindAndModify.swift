@@ -6,11 +6,12 @@ extension Writes {
     func findAndModify(_ command: ClientCommand) async throws(QueryError) -> Document {
         let namespace = try command.namespace()
         try namespace.checkWritable()
-        let context = command.context
         let variables = try await lets.evaluate(command)
         var command = command
         if let variables { command.body.set("let", .document(variables)) }
         let filter = try command.body.nested("query") ?? Document()
+        let isSearch = ShardKey.literalID(in: filter) == nil
+        let context = isSearch ? command.context.withoutDefaultDeadline : command.context
         let sort = try command.body.nested("sort")
         let given = try command.body.givenCollation()
         let isUpsert = command.body.flag("upsert") ?? false
@@ -51,7 +52,8 @@ extension Writes {
             (descriptor, isRepeated) async throws(QueryError) in
             if try await recall(descriptor) { return }
             func ask(_ chunk: ChunkReference, _ body: Document, _ attempt: UInt64?) async throws(QueryError) {
-                let call = GroupCall(.findAndModify, to: chunk, of: descriptor, body: body)
+                var call = GroupCall(.findAndModify, to: chunk, of: descriptor, body: body)
+                call.endsWithCommand = isSearch
                 let result = await caller.ask(call.numbered(tries.stamp, [statementID], attempt: attempt), context)
                 answer = FindAndModifyReply(try result.reply().body)
             }

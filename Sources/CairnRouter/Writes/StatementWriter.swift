@@ -38,8 +38,7 @@ final class StatementWriter: CatalogClient {
 
     func run(_ statements: [WriteStatement]) async throws(QueryError) {
         let ordered = write.isOrdered
-        // As many documents as there are take as long as they take, and so do many statements.
-        if statements.count > Int(GroupRequest.statementsOfPart) || statements.contains(where: \.isMulti) {
+        if statements.count > Int(GroupRequest.statementsOfPart) || statements.contains(where: \.isSearch) {
             context = context.withoutDefaultDeadline
         }
         self.statements = statements
@@ -219,7 +218,7 @@ final class StatementWriter: CatalogClient {
                 byChunk, context, nextPart: nextPart,
                 call: { chunk, part in
                     var call = call(chunk, of: present, part.map(\.document), for: part, ordered: ordered)
-                    call.endsWithCommand = part.contains(where: \.isMulti)
+                    call.endsWithCommand = part.contains(where: \.isSearch)
                     return call
                 },
                 note: { (reply, part) throws(QueryError) in

@@ -21,6 +21,9 @@ struct WriteStatement: Sendable {
     /// The part of the retryable write under which groups remember the statement.
     var part: Int32 { id / GroupRequest.statementsOfPart }
 
+    /// Whether the statement may have to look at any number of documents, so that it takes as long as it takes.
+    var isSearch: Bool { isMulti || ShardKey.literalID(in: filter) == nil }
+
     /// The statement with another filter, as a group is to carry it out.
     func document(filter: Document, upsert: Bool) -> Document {
         var document = document
