@@ -59,8 +59,9 @@ struct JoinTests {
         #expect(try await joined() == [Self.expected[3]])
     }
 
-    @Test func subPipelinesAndOtherReadersOfCollectionsGoOverTheRouter() async throws {
+    @Test func everyKindOfJoinIsOneRequest() async throws {
         try await fill("single")
+        let before = cluster.requests[.aggregate, default: 0]
         let found = try await joined([
             ["$match": ["_id": 3]],
             [
@@ -69,8 +70,38 @@ struct JoinTests {
                     "pipeline": [["$match": ["$expr": ["$eq": ["$code", "$$to"]]]]], "as": "town",
                 ]
             ],
+            [
+                "$graphLookup": [
+                    "from": "roads", "startWith": "$to", "connectFromField": "to", "connectToField": "_id",
+                    "as": "way",
+                ]
+            ],
             ["$unionWith": "towns"], ["$count": "n"],
         ])
         #expect(found == [["n": 6]])
+        #expect(cluster.requests[.aggregate, default: 0] == before + 1)
+    }
+
+    @Test(arguments: ["single", "spread"])
+    func aJoinWithinAJoinIsAnswered(placement: String) async throws {
+        try await fill(placement)
+        let inner: Value = [["$unionWith": "roads"], ["$count": "n"]]
+        let outer: [Value] = [
+            ["$match": ["_id": 3]], ["$lookup": ["from": "towns", "pipeline": inner, "as": "all"]],
+            ["$project": ["all": 1]], ["$unionWith": ["coll": "towns", "pipeline": inner]],
+        ]
+        #expect(try await joined(Array(outer.dropLast())) == [["_id": 3, "all": [["n": 65]]]])
+        #expect(try await joined(outer).last == ["n": 65])
+    }
+
+    @Test func aCursorKeepsTheCollectionThatItHasYetToJoin() async throws {
+        try await fill("single")
+        let reply = try await cluster.ok([
+            "aggregate": "roads", "pipeline": [["$unionWith": "towns"]], "cursor": ["batchSize": 1],
+        ])
+        try await cluster.ok(["drop": "towns"])
+        let id = try #require(reply["cursor"]?.asDocument?["id"])
+        let rest = try await cluster.ok(["getMore": id, "collection": "roads"])
+        #expect(rest["cursor"]?.asDocument?["nextBatch"]?.asArray?.count == 64)
     }
 }

@@ -23,6 +23,7 @@ from pymongo import MongoClient
 from pymongo.database import Database
 from pymongo.errors import OperationFailure
 from questions.flights import FLIGHTS
+from questions.helpdesk import HELPDESK
 from questions.question import Dataset, Document, Question
 from questions.shop import SHOP
 from replica_set import ReplicaSet
@@ -189,10 +190,11 @@ def main() -> None:
     parser.add_argument("--quick", action="store_true", help="at the usual size alone")
     parser.add_argument("--rounds", type=int, default=3, help="turns of each system at each question")
     parser.add_argument("--only", default="", help="a regular expression for the names of the questions")
+    parser.add_argument("--held-out", action="store_true", help="the questions that the engine was not tuned to")
     given = parser.parse_args()
     datasets = [
         dataset
-        for dataset in (FLIGHTS, SHOP)
+        for dataset in ([HELPDESK] if given.held_out else [FLIGHTS, SHOP])
         if any(re.search(given.only, question.name) for question in dataset.questions)
     ]
     if not datasets:

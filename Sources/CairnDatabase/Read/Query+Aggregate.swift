@@ -128,25 +128,26 @@ extension Query {
         let batchSize = try body.batchSize()
         // What goes on to other stages may be larger than what a client can be given.
         let documentBytesMax = body.isAnswer ? Pipeline.answerBytesMax : Self.sentBytesMax
+        return try firstBatch(
+            of: aggregateStream(mayBegin: batchSize != 0), batchSize: batchSize, isRanked: body.isRanked,
+            documentBytesMax: documentBytesMax)
+    }
+
+    /// The results of the request's pipeline.
+    ///
+    /// - Parameter mayBegin: whether documents may be read before the first result is asked for.
+    func aggregateStream(mayBegin: Bool) throws -> sending AggregateStream {
+        let body = AggregateBody(request.body)
         let (source, pipeline) = try aggregateSource(body.document, countsEqual: !joined.isEmpty)
         noteUse(of: source.plan)
-        if batchSize != 0, let counted = try countedAggregate(source, pipeline) {
-            return try firstBatch(
-                of: counted, batchSize: batchSize, isRanked: body.isRanked, documentBytesMax: documentBytesMax)
-        }
+        if mayBegin, let counted = try countedAggregate(source, pipeline) { return counted }
         source.isDrained = pipeline.drainsInput
-        if batchSize != 0, let scan = try WholeScan(source, of: self) {
+        if mayBegin, let scan = try WholeScan(source, of: self) {
             let sample = try RowSample(for: pipeline) { try knownCount(of: source) }
             try scan.prepare(source, for: sample.map { .sample($0) } ?? .pipeline(pipeline))
-            if let shared = try sharedAggregate(source, pipeline, scan) {
-                return try firstBatch(
-                    of: shared, batchSize: batchSize, isRanked: body.isRanked, documentBytesMax: documentBytesMax)
-            }
+            if let shared = try sharedAggregate(source, pipeline, scan) { return shared }
         }
-        return try firstBatch(
-            of: AggregateStream(source: source, pipeline: pipeline, joined: joinedCollections, isRanked: body.isRanked),
-            batchSize: batchSize, isRanked: body.isRanked,
-            documentBytesMax: documentBytesMax)
+        return AggregateStream(source: source, pipeline: pipeline, joined: joinedCollections, isRanked: body.isRanked)
     }
 
     /// A pipeline that wants to know no more of the documents than how many there are; nil for any other.

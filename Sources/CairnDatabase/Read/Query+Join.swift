@@ -87,11 +87,13 @@ struct JoinedCollections: Sendable {
         of collection: CollectionState, _ request: ForeignRequest, _ pipeline: [Document], hasLimit: Bool
     ) throws -> AggregateStream {
         var query = query
-        query.collection = collection
+        (query.collection, query.joined) = (collection, [:])
         if !hasLimit { query.documentsMax = nil }
-        let body = AggregateBody(stages: pipeline, variables: request.variables, collation: request.collation)
-        let (source, rest) = try query.aggregateSource(body.document)
-        return AggregateStream(source: source, pipeline: rest)
+        let body = AggregateBody(
+            stages: pipeline, variables: request.variables, collation: request.collation,
+            allowsDiskUse: ReadBody(query.request.body).allowsDiskUse)
+        query.request.body = body.document
+        return try query.aggregateStream(mayBegin: true)
     }
 }
 

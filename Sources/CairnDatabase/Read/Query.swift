@@ -14,7 +14,7 @@ struct Query: Sendable {
     var joined: [BSONString: CollectionState] = [:]
     /// What several groups have of its collections, when it is over several; see ``JointRead``.
     var joint: [CollectionID: JointCollection] = [:]
-    let request: GroupRequest
+    var request: GroupRequest
     let context: EvaluationContext
     /// What it sees; nil is the newest state, for as long as nothing is applied.
     var version: Version?

@@ -17,6 +17,8 @@ struct LookupSpecification: Sendable {
     let correlated: [Document]
     /// A parse of the rest, to know what it needs.
     let inner: Pipeline?
+    /// Whether the sub-pipeline needs a further collection, in either part.
+    let hasNestedJoins: Bool
 
     /// The fields by which the matches of some documents can be asked for; nil where the common part is needed whole.
     var key: (local: FieldPath, foreign: FieldPath)? {

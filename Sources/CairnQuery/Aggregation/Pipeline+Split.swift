@@ -20,11 +20,15 @@ extension Pipeline {
         public var representative: Representative?
     }
 
-    /// Whether all that it needs of other collections is what `$lookup`s by a key look for.
-    public var joinsByFieldsOnly: Bool {
-        steps.allSatisfy { step in
-            guard case .lookup(let lookup) = step.stage else { return !step.stage.needsForeignDocuments }
-            return lookup.key != nil && lookup.inner?.needsForeignDocuments != true
+    /// Whether a pipeline that it runs over another collection needs a further one.
+    public var hasNestedJoins: Bool {
+        steps.contains { step in
+            switch step.stage {
+            case .lookup(let lookup): lookup.hasNestedJoins
+            case .unionWith(_, let pipeline): pipeline.needsForeignDocuments
+            case .facet(let facets): facets.contains { $0.pipeline.hasNestedJoins }
+            default: false
+            }
         }
     }
 

@@ -149,6 +149,7 @@ extension StageParser {
         var common: [Document] = []
         var correlated: [Document] = []
         var inner: Pipeline?
+        var hasNestedJoins = false
         if let value = document["pipeline"] {
             let stages = try pipeline(value, "$lookup")
             var bound = context
@@ -157,6 +158,7 @@ extension StageParser {
             guard from != nil || whole.startsWithDocuments else {
                 throw QueryError(.failedToParse, "must specify 'from' field for a $lookup")
             }
+            hasNestedJoins = whole.needsForeignDocuments
             common = commonStages(stages, hasFields: fields != nil, variables: variables.map(\.name))
             correlated = Array(stages.dropFirst(common.count))
             // Without anything that depends on the local document the answer is the foreign side's.
@@ -172,7 +174,8 @@ extension StageParser {
         return LookupSpecification(
             collection: from, output: try ExpressionParser.fieldPath(output), fields: fields,
             implied: fields == nil ? impliedEquality(correlated.first, document["let"]?.asDocument) : nil,
-            variables: variables, common: common, correlated: correlated, inner: inner)
+            variables: variables, common: common, correlated: correlated, inner: inner,
+            hasNestedJoins: hasNestedJoins)
     }
 
     /// The fields that `{$match: {$expr: {$eq: ["$foreign", "$$variable"]}}}` compares, where the variable is a local field.

@@ -76,25 +76,35 @@ extension AggregateArguments {
         if let natural = query.sort?["$natural"] { hint = .document(["$natural": natural]) }
     }
 
-    /// Stages that need nothing but the documents that come to them.
-    private static let selfContained: Set<String> = [
-        "$match", "$project", "$addFields", "$set", "$unset", "$group", "$sort", "$limit", "$skip", "$unwind", "$count",
-        "$sortByCount", "$replaceRoot", "$replaceWith", "$bucket", "$bucketAuto", "$redact", "$sample",
-    ]
-
-    /// The collections in which the pipeline looks up equal fields, by a glance at its stages; nil when one may need a
-    /// router.
+    /// The collections that the pipeline joins with, by a glance at its stages; nil when one may need a router.
     var plainJoins: Set<BSONString>? {
         var joined: Set<BSONString> = []
-        for stage in stages {
+        for stage in stages where !Self.isSelfContained(stage) {
             guard stage.count == 1, let element = stage.first else { return nil }
-            if Self.selfContained.contains(element.name.string) { continue }
-            guard element.isNamed("$lookup"), let lookup = element.value.asDocument, lookup.count == 4,
-                let from = lookup["from"]?.asString,
-                lookup.contains("localField"), lookup.contains("foreignField"), lookup.contains("as")
-            else { return nil }
+            let options = element.value.asDocument ?? Document()
+            let from: BSONString? =
+                switch element.name {
+                case "$lookup", "$graphLookup": options["from"]?.asString
+                case "$unionWith": options["coll"]?.asString ?? element.value.asString
+                default: nil
+                }
+            guard let from, options.allSatisfy({ !$0.isNamed("pipeline") || Self.areSelfContained($0.value) }) else {
+                return nil
+            }
             joined.insert(from)
         }
         return joined
+    }
+
+    /// Whether the stage needs nothing but the documents that come to it.
+    private static func isSelfContained(_ stage: Document) -> Bool {
+        stage.allSatisfy { element in
+            guard element.isNamed("$facet") else { return PipelineAccess.plainStages.contains(element.name) }
+            return element.value.asDocument?.allSatisfy { areSelfContained($0.value) } == true
+        }
+    }
+
+    private static func areSelfContained(_ stages: Value) -> Bool {
+        stages.asArray?.allSatisfy { $0.asDocument.map(isSelfContained) == true } == true
     }
 }

@@ -185,9 +185,9 @@ final class Pipelines: CatalogClient {
     }
 
     /// The collections that a pipeline joins with, as this router knows them; nil when one is not known, or is no
-    /// collection, or when the pipeline does more than to look up equal fields there.
+    /// collection, or when the pipeline joins within a join.
     private func joinedDescriptors(of pipeline: Pipeline, _ database: String) -> [CollectionDescriptor]? {
-        guard pipeline.joinsByFieldsOnly else { return nil }
+        guard !pipeline.hasNestedJoins else { return nil }
         return catalog.cached(pipeline.foreignCollections, in: database)
     }
 
