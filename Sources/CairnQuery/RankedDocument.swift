@@ -33,7 +33,7 @@ public struct RankedDocument {
         var bytes: [UInt8] = []
         bytes.reserveCapacity(count)
         Self.append(count, to: &bytes)
-        bytes += document.bytes.dropFirst(4).dropLast()
+        bytes += document.elementBytes
         bytes.append(BSONType.binary.rawValue)
         bytes.append(0)
         Self.append(rank.count + 4, to: &bytes)

@@ -116,9 +116,9 @@ public struct SortSpecification: Sendable {
     }
 
     /// Compares what ``keyValues(of:)`` gave.
-    public func compare(values left: [Value], _ right: [Value]) -> Int {
-        for index in parts.indices {
-            let order = Value.compare(left[index], right[index])
+    public func compare(values left: some Sequence<Value>, _ right: [Value]) -> Int {
+        for (index, value) in zip(parts.indices, left) {
+            let order = Value.compare(value, right[index])
             if order != 0 { return parts[index].isDescending ? -order : order }
         }
         return 0

@@ -18,6 +18,8 @@ struct ValueTable: Sendable {
     private var starts = [0]
     /// A power of two, and half of them free at least.
     private var slots = [Slot](repeating: Slot(), count: 8)
+    /// The number that was given last. Neighbours are often equal, and to see that takes less than a hash.
+    private var latest = 0
 
     init(_ collation: Collation?) { self.collation = collation }
 
@@ -31,17 +33,23 @@ struct ValueTable: Sendable {
         let start = keys.count
         KeyEncoding.append(collation?.folded(value) ?? value, to: &keys)
         let key = start..<keys.count
+        if latest < count, compare(range(of: latest), key) == 0 {
+            keys.removeLast(key.count)
+            return (latest, false)
+        }
         let hash = hash(of: key)
         var place = Int(hash) & (slots.count - 1)
         while slots[place].number >= 0 {
             let number = Int(slots[place].number)
             if slots[place].hash == hash, compare(range(of: number), key) == 0 {
                 keys.removeLast(key.count)
+                latest = number
                 return (number, false)
             }
             place = (place + 1) & (slots.count - 1)
         }
         slots[place] = Slot(hash: hash, number: Int32(count))
+        latest = count
         starts.append(keys.count)
         if 2 * count > slots.count { grow() }
         return (count - 1, true)

@@ -1,6 +1,6 @@
 /// Makes the ``Column``s of some paths, with one walk over each document.
 package struct ColumnsBuilder {
-    /// A column's dictionary has come to more than ``dictionaryBytesMax``.
+    /// A column's dictionary has come to more than ``dictionaryBytesMax``, or its rows are more than it can count.
     package struct TooWide: Error {
         package let path: ColumnPath
     }
@@ -12,7 +12,7 @@ package struct ColumnsBuilder {
     private var fields = FieldFinder()
     private var encoders: [DictionaryEncoder] = []
     /// For each path, the number of its first name in `fields`, and whether more follow.
-    private var heads: [(number: Int, isNested: Bool)] = []
+    private var heads: [(number: Int, isNested: Bool, isUnwound: Bool)] = []
     private var narrowed: [UInt8] = []
 
     /// Whether one walk finds them all.
@@ -26,8 +26,8 @@ package struct ColumnsBuilder {
         self.paths = paths
         for path in paths {
             guard let number = fields.add(path.names[0]) else { preconditionFailure("too many paths for one walk") }
-            heads.append((number, path.names.count > 1))
-            encoders.append(DictionaryEncoder())
+            heads.append((number, path.names.count > 1, path.isUnwound))
+            encoders.append(DictionaryEncoder(offsets: path.isUnwound ? [0] : []))
         }
     }
 
@@ -46,14 +46,15 @@ package struct ColumnsBuilder {
         for place in heads.indices {
             let position = places.position(heads[place].number)
             var walker = unsafe ElementWalker(frame, at: position)
-            let fits: Bool
-            if position == 0 || !walker.advance() {
+            let isThere = position != 0 && walker.advance()
+            var fits = true
+            if heads[place].isUnwound {
+                if isThere { fits = append(elementsAt: walker, to: place) }
+                encoders[place].endDocument()
+            } else if !isThere {
                 fits = unsafe encoders[place].append(element: .init(rebasing: frame[..<0]))
             } else if heads[place].isNested {
-                narrowed.removeAll(keepingCapacity: true)
-                Self.narrow(walker, to: paths[place].names.dropFirst(), appendingTo: &narrowed)
-                let element = narrowed
-                fits = unsafe element.withUnsafeBytes { unsafe encoders[place].append(element: $0) }
+                fits = append(walker, namedAs: walker, to: place)
             } else {
                 fits = unsafe encoders[place].append(element: .init(rebasing: frame[walker.start..<walker.valueEnd]))
             }
@@ -62,23 +63,49 @@ package struct ColumnsBuilder {
         return nil
     }
 
+    /// Adds a row for each element of an array, none for null, and one for any other value.
+    private mutating func append(elementsAt field: ElementWalker, to place: Int) -> Bool {
+        if field.type == BSONType.null.rawValue || field.type == BSONType.undefined.rawValue { return true }
+        guard field.type == BSONType.array.rawValue else { return append(field, namedAs: field, to: place) }
+        var element = unsafe ElementWalker(Self.bytes(field.valueStart..<field.valueEnd, of: field))
+        while element.advance() {
+            guard append(element, namedAs: field, to: place) else { return false }
+        }
+        return true
+    }
+
+    /// Adds a row with what the column's path leads to in a value.
+    private mutating func append(_ value: ElementWalker, namedAs field: ElementWalker, to place: Int) -> Bool {
+        narrowed.removeAll(keepingCapacity: true)
+        Self.narrow(value, namedAs: field, to: paths[place].names.dropFirst(), appendingTo: &narrowed)
+        let element = narrowed
+        return unsafe element.withUnsafeBytes { unsafe encoders[place].append(element: $0) }
+    }
+
     /// Appends the walker's element without the fields of its documents that lie beside `names`.
     private static func narrow(
-        _ walker: ElementWalker, to names: ArraySlice<BSONString>, appendingTo bytes: inout [UInt8]
+        _ walker: ElementWalker, namedAs field: ElementWalker, to names: ArraySlice<BSONString>,
+        appendingTo bytes: inout [UInt8]
     ) {
-        let frame = unsafe UnsafeRawBufferPointer(start: walker.base, count: walker.valueEnd)
+        bytes.append(walker.type)
+        unsafe bytes.append(contentsOf: Self.bytes(field.nameStart..<field.valueStart, of: field))
+        let value = unsafe Self.bytes(walker.valueStart..<walker.valueEnd, of: walker)
         guard let name = names.first, walker.type == BSONType.document.rawValue else {
-            return unsafe bytes.append(contentsOf: UnsafeRawBufferPointer(rebasing: frame[walker.start...]))
+            return unsafe bytes.append(contentsOf: value)
         }
-        unsafe bytes.append(contentsOf: UnsafeRawBufferPointer(rebasing: frame[walker.start..<walker.valueStart]))
         let start = bytes.count
         bytes.append(littleEndian: 0 as UInt32)
-        var inner = unsafe ElementWalker(.init(rebasing: frame[walker.valueStart...]))
+        var inner = unsafe ElementWalker(value)
         if unsafe name.utf8.withUnsafeBytes({ unsafe inner.advance(toName: $0) }) {
-            narrow(inner, to: names.dropFirst(), appendingTo: &bytes)
+            narrow(inner, namedAs: inner, to: names.dropFirst(), appendingTo: &bytes)
         }
         bytes.append(0)
         bytes.patch(littleEndian: UInt32(bytes.count - start), at: start)
+    }
+
+    /// Safety: the range lies within the walker's element.
+    private static func bytes(_ range: Range<Int>, of walker: ElementWalker) -> UnsafeRawBufferPointer {
+        unsafe UnsafeRawBufferPointer(start: walker.base + range.lowerBound, count: range.count)
     }
 }
 
@@ -87,18 +114,31 @@ private struct DictionaryEncoder {
     private static let slotCount = 2 * Column.rowsMax
     /// An element that is not found within so many slots gets a code of its own, so colliding hashes cost no time.
     private static let probesMax = 16
+    /// Of an unwound column.
+    private static let rowsMax = 64 * Column.rowsMax
 
     private var codes: [UInt16] = []
     private var frames: [UInt8] = []
     private var starts: [Int32] = [0]
     /// Open addressing: a code plus one, or zero.
     private var slots = [UInt16](repeating: 0, count: Self.slotCount)
+    private var offsets: [Int32]
 
-    var column: Column { Column(codes: codes, frames: frames, starts: starts) }
+    init(offsets: [Int32]) { self.offsets = offsets }
+
+    /// Of copies, without the room that growing has left.
+    var column: Column {
+        Column(
+            codes: codes.map(\.self), frames: frames.map(\.self), starts: starts.map(\.self),
+            offsets: offsets.map(\.self))
+    }
+
+    mutating func endDocument() { offsets.append(Int32(codes.count)) }
 
     /// - Parameter element: no bytes for a missing field.
     /// - Returns: false when the dictionary has no room for it.
     mutating func append(element: UnsafeRawBufferPointer) -> Bool {
+        guard codes.count < Self.rowsMax, starts.count < UInt16.max else { return false }
         let hash = Int(truncatingIfNeeded: unsafe XXH64.hash(element))
         for probe in 0..<Self.probesMax {
             let slot = (hash &+ probe) & (Self.slotCount - 1)

@@ -6,12 +6,15 @@ extension Document {
     /// A document in which `name` has that value, where its first element was, or at the end.
     public func replacing(_ name: String, with value: Value) -> Document {
         guard let old = element(named: name) else { return appending(name, value) }
-        let before = bytes[(bytes.startIndex + 4)..<old.bytes.startIndex]
-        let after = bytes[old.bytes.endIndex..<(bytes.endIndex - 1)]
-        var builder = DocumentBuilder(capacity: byteCount + 64)
-        builder.append(rawElements: before)
-        builder.append(name, value)
-        builder.append(rawElements: after)
+        return replacing(old, with: value, extraCapacity: old.bytes.count + 64)
+    }
+
+    /// A document in which `element`, one of its own, has given way to a value, or is gone where that is nil.
+    package func replacing(_ element: Element, with value: Value?, extraCapacity: Int) -> Document {
+        var builder = DocumentBuilder(capacity: byteCount - element.bytes.count + extraCapacity)
+        builder.append(rawElements: bytes[(bytes.startIndex + 4)..<element.bytes.startIndex])
+        if let value { builder.append(element.name, value) }
+        builder.append(rawElements: bytes[element.bytes.endIndex..<(bytes.endIndex - 1)])
         return builder.finish()
     }
 
@@ -56,11 +59,18 @@ extension Document {
                 if isThere { unsafe kept.append(contentsOf: frame[walker.start..<walker.valueEnd]) }
                 return
             }
+            // A bit for the length of each name: most elements are passed for theirs.
+            var lengths: UInt64 = 0
+            for place in names.indices { lengths |= 1 &<< UInt64(truncatingIfNeeded: names[place].utf8.count) }
             // Neighbours are copied together.
             var run = 0..<0
             while walker.advance() {
-                guard names.contains(where: { name in unsafe name.utf8.withUnsafeBytes { unsafe walker.nameIs($0) } })
-                else { continue }
+                guard (lengths &>> UInt64(truncatingIfNeeded: walker.nameCount)) & 1 != 0 else { continue }
+                var place = 0
+                while place < names.count, unsafe !names[place].utf8.withUnsafeBytes({ unsafe walker.nameIs($0) }) {
+                    place += 1
+                }
+                guard place < names.count else { continue }
                 if run.upperBound == walker.start {
                     run = run.lowerBound..<walker.valueEnd
                 } else {

@@ -402,20 +402,22 @@ final class RankedAccumulator: Accumulator {
     }
 
     override func add(_ value: Value?) throws(QueryError) {
+        try WorkMeter.pass(8)
+        guard let entry = value?.asArray else { return }
+        // Most lie beyond the last that is kept.
+        if entries.count == limit,
+            (order.compare(values: entry, entries[wantsLast ? 0 : limit - 1].key) < 0) == wantsLast
+        {
+            return
+        }
         try WorkMeter.count(entries.count >> 2)
-        try WorkMeter.pass(32 + 2 * entries.count)
-        guard var key = value?.asArray.map({ Array($0) }), let output = key.popLast() else { return }
+        try WorkMeter.pass(24 + 2 * entries.count)
+        var key = Array(entry)
+        guard let output = key.popLast() else { return }
         // `$bottom` keeps the last; of equals, those that came first stay in front.
         let place = entries.firstIndex { order.compare(values: key, $0.key) < 0 } ?? entries.count
-        if wantsLast {
-            if entries.count == limit && place == 0 { return }
-            entries.insert((key, output), at: place)
-            if entries.count > limit { entries.removeFirst() }
-        } else {
-            guard place < limit else { return }
-            entries.insert((key, output), at: place)
-            if entries.count > limit { entries.removeLast() }
-        }
+        entries.insert((key, output), at: place)
+        if entries.count > limit { entries.remove(at: wantsLast ? 0 : limit) }
         byteCount = max(byteCount, 64 + entries.count * (MemorySize.of(output) + 128))
     }
     override func partial() -> Value { .array(BSONArray(entries.map { .array(BSONArray($0.key + [$0.output])) })) }

@@ -194,7 +194,7 @@ extension ExpressionNode {
     /// The expressions that it is made of.
     var operands: [ExpressionNode] {
         switch self {
-        case .constant, .root, .field, .variable, .random: []
+        case .constant, .root, .field, .variable, .random, .column: []
         case .fieldOf(let node, _), .unary(_, let node), .sortArray(let node, _): [node]
         case .object(let fields): fields.map(\.node)
         case .array(let nodes), .nary(_, let nodes), .and(let nodes), .or(let nodes), .firstNonNull(let nodes): nodes

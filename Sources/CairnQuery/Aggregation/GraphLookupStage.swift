@@ -43,12 +43,12 @@ final class GraphLookupRunner: StageRunner {
     private let share: MemoryShare
     private var sweep: Sweep?
     private var request: ForeignRequest?
-    private var asked: [Value] = []
+    private var asked: [Int] = []
 
-    /// The searches of several documents on their way through the levels.
+    /// The searches of several documents on their way through the levels. Values are known by their numbers.
     private struct Sweep {
-        var frontier: [Value]
-        var seen: Set<Value>
+        var frontier: [Int]
+        var seen: Set<Int>
         var depth = 0
         let width: Int
     }
@@ -122,11 +122,9 @@ final class GraphLookupRunner: StageRunner {
             // Everything kept is a cache between two sweeps.
             if found.byteCount > context.memoryBytesMax / 2 { found = FoundDocuments(context.collation) }
             let width = min(size, batch.count - position)
-            var seen: Set<Value> = []
-            var frontier: [Value] = []
-            for values in starts[position..<position + width] {
-                for value in values where seen.insert(value).inserted { frontier.append(value) }
-            }
+            let values = starts[position..<position + width].joined().map { found.number(of: $0) }
+            var seen: Set<Int> = []
+            let frontier = values.filter { seen.insert($0).inserted }
             current = Sweep(frontier: frontier, seen: seen, width: width)
         }
         while !current.frontier.isEmpty, current.depth <= specification.maxDepth ?? .max {
@@ -138,9 +136,9 @@ final class GraphLookupRunner: StageRunner {
                 size = 1
                 return nil
             }
-            var next: [Value] = []
+            var next: [Int] = []
             for value in current.frontier {
-                try WorkMeter.count(8)
+                try WorkMeter.count(2)
                 for place in found.places(of: value) {
                     for value in found.outgoing[place] where current.seen.insert(value).inserted { next.append(value) }
                 }
@@ -155,7 +153,7 @@ final class GraphLookupRunner: StageRunner {
 
     /// Asks for values until all are known. Nil when they are, `.finished` when memory is at its end and fewer documents
     /// would help.
-    private func ask(for frontier: [Value]) throws(QueryError) -> PipelinePoll? {
+    private func ask(for frontier: [Int]) throws(QueryError) -> PipelinePoll? {
         while true {
             if let pending = request {
                 guard let documents = pending.result else { return .needsForeign(pending) }
@@ -178,12 +176,12 @@ final class GraphLookupRunner: StageRunner {
             var bytes = 0
             for value in frontier where !found.knows(value) {
                 asked.append(value)
-                bytes += MemorySize.of(value)
+                bytes += MemorySize.of(found.values[value])
                 if bytes > Self.questionBytesMax { break }
             }
             if asked.isEmpty { return nil }
             // A regular expression in $in would match as a pattern.
-            let values = asked.filter { if case .regex = $0 { false } else { true } }
+            let values = asked.map { found.values[$0] }.filter { if case .regex = $0 { false } else { true } }
             var filter = Document().appending(
                 specification.connectTo.string, .document(["$in": .array(BSONArray(values))]))
             if let restriction = specification.restriction {
@@ -206,12 +204,12 @@ final class GraphLookupRunner: StageRunner {
 
     private func searched(_ document: Document, from start: [Value]) throws(QueryError) -> Document {
         var visited: Set<Int> = []
-        var seen = Set(start)
-        var frontier = start
+        var frontier = start.map { found.number(of: $0) }
+        var seen = Set(frontier)
         var depth = 0
         var result = ArrayBuilder()
         while !frontier.isEmpty, depth <= specification.maxDepth ?? .max {
-            var next: [Value] = []
+            var next: [Int] = []
             for value in frontier {
                 try WorkMeter.count(4)
                 for place in found.places(of: value) where visited.insert(place).inserted {
@@ -236,48 +234,51 @@ final class GraphLookupRunner: StageRunner {
     }
 }
 
-/// The documents of the other collection that searches have come upon, and the values that were asked for.
+/// The documents of the other collection that searches have come upon, and the values that lead to them, numbered.
 private struct FoundDocuments {
     private(set) var documents: [Document] = []
     /// The values that each document leads on to.
-    private(set) var outgoing: [[Value]] = []
+    private(set) var outgoing: [[Int]] = []
+    private(set) var values: [Value] = []
     private(set) var byteCount = 0
-    private var placeByID: [Value: Int] = [:]
-    /// By the values under the collation.
-    private var placesByValue: [Value: [Int]] = [:]
-    private let collation: Collation?
+    private var ids = ValueTable(nil)
+    private var numbers: ValueTable
+    /// For each value the documents that have it; nil until it was asked for.
+    private var placesByValue: [[Int]?] = []
 
-    init(_ collation: Collation?) { self.collation = collation }
+    init(_ collation: Collation?) { numbers = ValueTable(collation) }
 
-    private func key(_ value: Value) -> Value { collation?.folded(value) ?? value }
+    mutating func number(of value: Value) -> Int {
+        let (number, isNew) = numbers.insert(value)
+        guard isNew else { return number }
+        values.append(value)
+        placesByValue.append(nil)
+        byteCount += MemorySize.of(value) + 64
+        return number
+    }
 
-    func knows(_ value: Value) -> Bool { placesByValue[key(value)] != nil }
+    func knows(_ value: Int) -> Bool { placesByValue[value] != nil }
 
-    func places(of value: Value) -> [Int] { placesByValue[key(value)] ?? [] }
+    func places(of value: Int) -> [Int] { placesByValue[value] ?? [] }
 
-    /// Takes in the answer to a question about `values`.
-    mutating func add(_ answer: [Document], for values: [Value], _ specification: GraphLookupSpecification) {
-        let wanted = Set(values.map(key))
-        for value in wanted {
-            placesByValue[value] = []
-            byteCount += MemorySize.of(value) + 64
-        }
+    /// Takes in the answer to a question about some values.
+    mutating func add(_ answer: [Document], for asked: [Int], _ specification: GraphLookupSpecification) {
+        let wanted = Set(asked)
+        for value in asked { placesByValue[value] = [] }
         for document in answer {
-            let id = document["_id"] ?? .null
-            let place: Int
-            if let known = placeByID[id] {
-                place = known
-            } else {
-                place = documents.count
-                placeByID[id] = place
+            let (place, isNew) = ids.insert(document["_id"] ?? .null)
+            if isNew {
+                let onward = specification.connectFrom.allValues(in: document).filter { $0.type != .undefined }
+                let numbered = onward.map { number(of: $0) }
                 documents.append(document)
-                outgoing.append(specification.connectFrom.allValues(in: document).filter { $0 != .undefined })
-                byteCount += document.byteCount + 192 + outgoing[place].reduce(0) { $0 + MemorySize.of($1) }
+                outgoing.append(numbered)
+                byteCount += document.byteCount + 192 + 8 * onward.count
             }
             // A field that is missing is not null here.
-            for value in Set(specification.connectTo.allValues(in: document, withArrays: true).map(key))
-            where wanted.contains(value) {
-                placesByValue[value]?.append(place)
+            for value in specification.connectTo.allValues(in: document, withArrays: true) {
+                let number = number(of: value)
+                guard wanted.contains(number), placesByValue[number]?.last != place else { continue }
+                placesByValue[number]?.append(place)
                 byteCount += 8
             }
         }

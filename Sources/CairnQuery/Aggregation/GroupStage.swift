@@ -149,11 +149,12 @@ final class GroupRunner: BlockingRunner {
     /// - Precondition: a ``ColumnPlan`` for this stage has made the batch.
     func take(_ batch: ColumnBatch) throws(QueryError) {
         guard let batchColumns else { preconditionFailure("no plan gives batches to this stage") }
-        let groups = try batch.classes(by: batchColumns.id)
+        let keys = try ClassValues(batchColumns.id, in: batch)
+        let groups = keys.classes
         var known = [Int](repeating: -1, count: groups.count)
         func place(ofRow row: Int) throws(QueryError) -> Int {
             if known[groups[row]] < 0 {
-                let id = try specification.id.evaluate(groups.document(row)).flatMap { $0.isNullish ? nil : $0 }
+                let id = try keys.compute(row).flatMap { $0.isNullish ? nil : $0 }
                 try WorkMeter.pass(over: id, under: collation)
                 known[groups[row]] = try self.place(of: id ?? .null)
             }
@@ -168,7 +169,7 @@ final class GroupRunner: BlockingRunner {
             try makeRoom()
         }
         for (index, column) in specification.accumulators.enumerated() {
-            var values = ClassValues(try batch.classes(by: batchColumns.inputs[index]))
+            let values = try ClassValues(batchColumns.inputs[index], in: batch)
             let additions =
                 column.isOrderless ? groups.members(dividedBy: values.classes) : batch.rows.map { (Int($0), 1) }
             for (row, times) in additions {
@@ -176,10 +177,7 @@ final class GroupRunner: BlockingRunner {
                 let group = try place(ofRow: row)
                 let accumulator = accumulators[group * columns.count + index]
                 let before = accumulator.byteCount
-                let value = try values.value(ofRow: row) { (document) throws(QueryError) in
-                    try column.input(of: document)
-                }
-                try accumulator.add(value, times: times)
+                try accumulator.add(try values.value(ofRow: row), times: times)
                 guard accumulator.byteCount != before else { continue }
                 bytes += accumulator.byteCount - before
                 try makeRoom()

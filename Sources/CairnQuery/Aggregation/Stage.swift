@@ -283,6 +283,7 @@ public final class PipelineExecutor {
         guard let group = runners.lazy.compactMap({ $0.runner as? GroupRunner }).first else {
             preconditionFailure("no plan gives batches to this pipeline")
         }
+        if let unwinding = batch.unwinding { return try unwinding.forEachBatch(of: batch, group.take) }
         guard let paths = batch.weighted else { return try group.take(batch) }
         let classes = try batch.classes(by: paths)
         defer { group.weight = 1 }

@@ -195,28 +195,17 @@ extension Document {
     /// and is no document is replaced.
     func setting(_ path: FieldPath, to value: Value?, from index: Int = 0) -> Document {
         let name = path.components[index].name
-        var builder = DocumentBuilder(capacity: byteCount + (value.map(MemorySize.of) ?? 0) + name.utf8.count)
-        var isDone = false
-        for element in self {
-            guard !isDone, element.name == name else {
-                builder.append(element: element)
-                continue
-            }
-            isDone = true
-            if index + 1 == path.components.count {
-                if let value { builder.append(name, value) }
-            } else if case .document(let inner) = element.value {
-                builder.append(name, .document(inner.setting(path, to: value, from: index + 1)))
-            } else if value == nil {
-                builder.append(element: element)
-            } else {
-                builder.append(name, .document(Document().setting(path, to: value, from: index + 1)))
-            }
+        let old = element(named: name)
+        var new = value
+        if index + 1 < path.components.count {
+            guard let inner = old?.value.asDocument ?? (value == nil ? nil : Document()) else { return self }
+            new = .some(.document(inner.setting(path, to: value, from: index + 1)))
         }
-        if !isDone, let value {
-            let last = index + 1 == path.components.count
-            builder.append(name, last ? value : .document(Document().setting(path, to: value, from: index + 1)))
-        }
+        let room = (new.map(MemorySize.of) ?? 0) + name.utf8.count
+        if let old { return replacing(old, with: new, extraCapacity: room) }
+        guard let new else { return self }
+        var builder = DocumentBuilder(self, extraCapacity: room)
+        builder.append(name, new)
         return builder.finish()
     }
 }

@@ -11,6 +11,8 @@ package struct ColumnBatch {
     package private(set) var rows: [UInt16]
     /// Set where a pipeline takes one document of each class by these columns, with the number of its rows.
     var weighted: ColumnPaths?
+    /// Set where a pipeline begins by taking an array apart.
+    var unwinding: ColumnUnwinding?
 
     package init(_ columns: [ColumnPath: Column], rowCount: Int) {
         self.columns = columns
@@ -19,22 +21,28 @@ package struct ColumnBatch {
     }
 
     /// The wanted rows by what they have in some columns.
-    func classes(by paths: ColumnPaths) throws(QueryError) -> RowClasses {
+    func classes(by paths: ColumnPaths) throws(QueryError) -> RowClasses { try classes(by: paths.paths) }
+
+    func classes(by paths: [ColumnPath]) throws(QueryError) -> RowClasses {
         // Those who ask pass over the rows a few times, as this does for each column.
-        try WorkMeter.count(64 + (1 + paths.paths.count) * rows.count >> 3)
-        let columns = paths.paths.map { path in
-            guard let column = self.columns[path] else { preconditionFailure("the plan has left a column out") }
-            return column
-        }
-        return RowClasses(rows, of: rowCount, by: columns)
+        try WorkMeter.count(64 + (1 + paths.count) * rows.count >> 3)
+        return RowClasses(rows, of: rowCount, by: paths.map { self[$0] })
     }
 
-    /// Leaves the rows whose class passes a test.
-    mutating func keep(by paths: ColumnPaths, where test: (Document) throws(QueryError) -> Bool) throws(QueryError) {
-        let classes = try classes(by: paths)
-        var passes = [Bool](repeating: false, count: classes.count)
-        for (row, _) in classes.members { passes[classes[row]] = try test(classes.document(row)) }
-        keep(classes, passes)
+    subscript(path: ColumnPath) -> Column {
+        guard let column = columns[path] else { preconditionFailure("the plan has left a column out") }
+        return column
+    }
+
+    /// Leaves the rows for which all conditions hold.
+    mutating func keep(where conditions: [ColumnExpression]) throws(QueryError) {
+        for condition in conditions where !rows.isEmpty {
+            let values = try ClassValues(condition, in: self)
+            let classes = values.classes
+            var passes = [Bool](repeating: false, count: classes.count)
+            for (row, _) in classes.members { passes[classes[row]] = try values.compute(row)?.isTruthy ?? false }
+            keep(classes, passes)
+        }
     }
 
     /// - Parameter rows: ascending.
@@ -91,6 +99,8 @@ struct RowClasses {
     }
 
     /// A document that has of the row what the columns have.
+    ///
+    /// - Precondition: they are ``ColumnPaths``.
     func document(_ row: Int) throws(QueryError) -> Document {
         let document: Document
         if columns.count == 1 {
@@ -132,29 +142,5 @@ struct RowClasses {
             }
         }
         (codes, count) = (divided, Int(made))
-    }
-}
-
-/// What an expression gives for each class of rows, computed when the first of them asks.
-struct ClassValues {
-    /// A larger value is computed for each row, so that a batch holds little.
-    private static let keptBytesMax = 256
-
-    let classes: RowClasses
-    private var values: [Value??]
-
-    init(_ classes: RowClasses) {
-        self.classes = classes
-        values = Array(repeating: .none, count: classes.count)
-    }
-
-    @inline(__always)
-    mutating func value(ofRow row: Int, by evaluate: (Document) throws(QueryError) -> Value?) throws(QueryError)
-        -> Value?
-    {
-        if let known = values[classes[row]] { return known }
-        let value = try evaluate(classes.document(row))
-        if ExpressionFrame.size(value) <= Self.keptBytesMax { values[classes[row]] = .some(value) }
-        return value
     }
 }

@@ -26,7 +26,7 @@ struct ColumnPaths: Sendable {
             group.isOrderless, let columns = GroupColumns(group)
         else { return nil }
         self.init { own in
-            ([columns.id] + columns.inputs).flatMap(\.paths).allSatisfy { own.add($0.names) }
+            columns.paths.allSatisfy { own.add($0.names) }
                 && steps[..<end].reversed().allSatisfy { own.pass(backThrough: $0.stage) }
         }
     }
@@ -93,22 +93,5 @@ struct ColumnPaths: Sendable {
         case .field(let path): add(path)
         default: node.operands.allSatisfy { add($0) }
         }
-    }
-}
-
-/// The columns of a `$group`.
-struct GroupColumns {
-    let id: ColumnPaths
-    /// One for each accumulator.
-    let inputs: [ColumnPaths]
-
-    /// Nil unless the stage takes stored documents, and columns have all that it looks at.
-    init?(_ group: GroupSpecification) {
-        guard group.role == .whole || group.role == .partial, !group.takesCounted,
-            let id = ColumnPaths(of: group.id)
-        else { return nil }
-        self.id = id
-        inputs = group.accumulators.compactMap { ColumnPaths(of: $0) }
-        guard inputs.count == group.accumulators.count else { return nil }
     }
 }

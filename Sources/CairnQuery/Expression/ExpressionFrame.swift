@@ -4,6 +4,9 @@ import CairnBSON
 struct ExpressionFrame {
     let root: Document
     var slots: [Value?]
+    /// Where a ``ColumnExpression`` is evaluated, its operands and the row at hand.
+    var columns: [ClassValues] = []
+    var row = 0
     private let seed: UInt64
     /// Bytes of values that wait for others to be computed, and of those that are being made.
     private var heldBytes = 0

@@ -28,12 +28,15 @@ indirect enum ExpressionNode: Sendable {
     case reduce(input: ExpressionNode, initial: ExpressionNode, valueSlot: Int, thisSlot: Int, in: ExpressionNode)
     case sortArray(input: ExpressionNode, by: ArrayOrder)
     case random(salt: UInt64)
+    /// An operand of a ``ColumnExpression``, by its number.
+    case column(Int)
 
     func evaluate(_ frame: inout ExpressionFrame) throws(QueryError) -> Value? {
         switch self {
         case .constant(let value): return value
         case .root: return .document(frame.root)
         case .field(let path): return try path.value(in: frame.root)
+        case .column(let number): return try frame.columns[number].value(ofRow: frame.row)
         case .variable(let slot, let path):
             guard let path else { return frame.slots[slot] }
             guard let value = frame.slots[slot] else { return nil }
@@ -255,6 +258,11 @@ struct ExpressionProgram: Sendable {
         scope = parser.scope
         slotCount = scope.slotCount
         seed = scope.context.randomSeed
+    }
+
+    /// The same with another expression, which binds no other variables.
+    init(_ node: ExpressionNode, within program: ExpressionProgram) {
+        (self.node, slotCount, seed) = (node, program.slotCount, program.seed)
     }
 
     @inline(__always)

@@ -40,6 +40,15 @@ enum ExpressionOperators {
         }
     }
 
+    /// - Parameter ofTwo: the same function for two operands, whose array then stays on the stack.
+    static func nary(ofTwo: @escaping ExpressionNode.Binary, _ function: @escaping ExpressionNode.Nary) -> Parse {
+        { (parser, value, name) throws(QueryError) in
+            let operands = try parser.operands(value, name, min: 0, max: nil)
+            return parser.folded(
+                operands.count == 2 ? .binary(ofTwo, operands[0], operands[1]) : .nary(function, operands), operands)
+        }
+    }
+
     /// An operator with named operands. The function gets them in the order of `names`, absent ones as nil like missing ones.
     static func named(
         _ names: [String], required: Int, codes: ArgumentCodes = ArgumentCodes(),

@@ -4,21 +4,9 @@ import Foundation
 // Arithmetic. Integers that leave 64 bits become doubles, as in MongoDB; null and missing give null.
 extension ExpressionOperators {
     static let arithmetic: [String: Parse] = [
-        "$add": nary { (values) throws(QueryError) in try add(values) },
+        "$add": nary(ofTwo: { (left, right) throws(QueryError) in try add([left, right]) }, add),
         "$subtract": binary { (left, right) throws(QueryError) in try subtract(left, right) },
-        "$multiply": nary { (values) throws(QueryError) in
-            var product = Value.int32(1)
-            for value in values {
-                guard let value, !value.isNullish else { return .null }
-                guard value.isNumber else {
-                    throw QueryError(.typeMismatch, "$multiply only supports numeric types, not \(value.type.alias)")
-                }
-                product =
-                    Numbers.product(product, value)
-                    ?? .double((product.numericDouble ?? 0) * (value.numericDouble ?? 0))
-            }
-            return product
-        },
+        "$multiply": nary(ofTwo: { (left, right) throws(QueryError) in try multiply([left, right]) }, multiply),
         "$divide": binary { (left, right) throws(QueryError) in
             guard let (left, right) = try numbers(left, right, "$divide") else { return .null }
             if Numbers.kind(left) == .decimal || Numbers.kind(right) == .decimal {
@@ -89,7 +77,20 @@ extension ExpressionOperators {
         return (left, right)
     }
 
-    static func add(_ values: [Value?]) throws(QueryError) -> Value? {
+    private static func multiply(_ values: [Value?]) throws(QueryError) -> Value? {
+        var product = Value.int32(1)
+        for value in values {
+            guard let value, !value.isNullish else { return .null }
+            guard value.isNumber else {
+                throw QueryError(.typeMismatch, "$multiply only supports numeric types, not \(value.type.alias)")
+            }
+            product =
+                Numbers.product(product, value) ?? .double((product.numericDouble ?? 0) * (value.numericDouble ?? 0))
+        }
+        return product
+    }
+
+    private static func add(_ values: [Value?]) throws(QueryError) -> Value? {
         var sum = Value.int32(0)
         var date: Int64?
         for value in values {

@@ -11,43 +11,76 @@ extension ExpressionOperators {
                 codes: ArgumentCodes(notObject: 5_166_301, unknown: 5_166_302, missing: 5_166_303, 5_166_304, 5_166_305)
             )
             let (hasZone, hasWeek) = (operands[3] != nil, operands[4] != nil)
-            let nodes = operands.map { $0 ?? .constant(nil) }
-            return parser.folded(
-                .nary(
-                    { (values) throws(QueryError) in
-                        guard let start = values[0], !start.isNullish, let end = values[1], !end.isNullish,
-                            let unit = try unit(values[2], name),
-                            let startOfWeek = try startOfWeek(values[4], isGiven: hasWeek, unit, name),
-                            let zone = try zone(values[3], isGiven: hasZone)
-                        else { return .null }
-                        let notDate = ErrorCode(5_166_307)
-                        return .int64(
-                            try unit.difference(
-                                from: try moment(start, notDate), to: try moment(end, notDate), zone: zone,
-                                startOfWeek: startOfWeek))
-                    }, nodes), nodes)
+            return onDates(2, among: operands, &parser) { (options) throws(QueryError) -> Bins? in
+                guard let unit = try unit(options[0], name),
+                    let startOfWeek = try startOfWeek(options[2], isGiven: hasWeek, unit, name),
+                    let zone = try zone(options[1], isGiven: hasZone)
+                else { return nil }
+                return Bins(unit: unit, size: 1, zone: zone, startOfWeek: startOfWeek)
+            } compute: { (start, end, bins) throws(QueryError) in
+                let notDate = ErrorCode(5_166_307)
+                return .int64(
+                    try bins.unit.difference(
+                        from: try moment(start, notDate), to: try moment(end, notDate), zone: bins.zone,
+                        startOfWeek: bins.startOfWeek))
+            }
         },
         "$dateTrunc": { (parser, value, name) throws(QueryError) in
             let operands = try parser.named(
                 value, name, ["date", "unit", "binSize", "timezone", "startOfWeek"], required: 2,
                 codes: ArgumentCodes(notObject: 5_439_007, unknown: 5_439_008, missing: 5_439_009, 5_439_010))
             let (hasSize, hasZone, hasWeek) = (operands[2] != nil, operands[3] != nil, operands[4] != nil)
-            let nodes = operands.map { $0 ?? .constant(nil) }
-            return parser.folded(
-                .nary(
-                    { (values) throws(QueryError) in
-                        guard let date = values[0], !date.isNullish, let unit = try unit(values[1], name),
-                            let startOfWeek = try startOfWeek(values[4], isGiven: hasWeek, unit, name),
-                            let size = try binSize(values[2], isGiven: hasSize),
-                            let zone = try zone(values[3], isGiven: hasZone)
-                        else { return .null }
-                        return .date(
-                            milliseconds: try unit.truncated(
-                                try moment(date, ErrorCode(5_439_012)), size: size, zone: zone, startOfWeek: startOfWeek
-                            ))
-                    }, nodes), nodes)
+            return onDates(1, among: operands, &parser) { (options) throws(QueryError) -> Bins? in
+                guard let unit = try unit(options[0], name),
+                    let startOfWeek = try startOfWeek(options[3], isGiven: hasWeek, unit, name),
+                    let size = try binSize(options[1], isGiven: hasSize),
+                    let zone = try zone(options[2], isGiven: hasZone)
+                else { return nil }
+                return Bins(unit: unit, size: size, zone: zone, startOfWeek: startOfWeek)
+            } compute: { (date, _, bins) throws(QueryError) in
+                .date(
+                    milliseconds: try bins.unit.truncated(
+                        try moment(date, ErrorCode(5_439_012)), size: bins.size, zone: bins.zone,
+                        startOfWeek: bins.startOfWeek))
+            }
         },
     ]
+
+    /// How time is divided.
+    private struct Bins {
+        let unit: DateUnit
+        let size: Int64
+        let zone: Zone
+        let startOfWeek: Int
+    }
+
+    /// An operator on one date or two, whose other operands say what the bins are. Constant ones are read once.
+    ///
+    /// - Parameter compute: takes the first date and the last.
+    private static func onDates(
+        _ count: Int, among operands: [ExpressionNode?], _ parser: inout ExpressionParser,
+        read: @escaping @Sendable ([Value?]) throws(QueryError) -> Bins?,
+        compute: @escaping @Sendable (Value, Value, Bins) throws(QueryError) -> Value
+    ) -> ExpressionNode {
+        @Sendable func apply(
+            _ first: Value?, _ last: Value?, _ bins: () throws(QueryError) -> Bins?
+        ) throws(QueryError) -> Value? {
+            guard let first, !first.isNullish, let last, !last.isNullish, let bins = try bins() else { return .null }
+            return try compute(first, last, bins)
+        }
+        let nodes = operands.map { $0 ?? .constant(nil) }
+        var constants: [Value?] = []
+        for case .constant(let value) in nodes.dropFirst(count) { constants.append(value) }
+        guard count + constants.count == nodes.count, let bins = try? read(constants) else {
+            let function: ExpressionNode.Nary = { (values) throws(QueryError) in
+                try apply(values[0], values[count - 1]) { () throws(QueryError) in try read(Array(values[count...])) }
+            }
+            return parser.folded(.nary(function, nodes), nodes)
+        }
+        let ofOne: ExpressionNode.Unary = { (date) throws(QueryError) in try apply(date, date) { bins } }
+        let ofTwo: ExpressionNode.Binary = { (first, last) throws(QueryError) in try apply(first, last) { bins } }
+        return parser.folded(count == 1 ? .unary(ofOne, nodes[0]) : .binary(ofTwo, nodes[0], nodes[1]), nodes)
+    }
 
     private static func unit(_ value: Value?, _ name: String) throws(QueryError) -> DateUnit? {
         guard let value, !value.isNullish else { return nil }
