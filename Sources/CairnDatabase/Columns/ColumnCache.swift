@@ -94,7 +94,7 @@ public final class ColumnCache: Sendable {
     public var byteCount: Int { contents.withLock { $0.pinnedBytes } }
 
     /// The stretches by which the collection is scanned. New ones take the place of all that was kept of it.
-    func layout(of collection: CollectionState, in engine: Engine) throws -> ScanLayout {
+    func layout(of collection: CollectionState, in engine: Engine, rowsMin: Int) throws -> ScanLayout {
         let source = Source(engine: ObjectIdentifier(engine), collection: collection.id)
         let known = change { contents in
             // Those of collections that were dropped, and of engines that are gone.
@@ -104,7 +104,7 @@ public final class ColumnCache: Sendable {
             return contents.entries[source]?.layout
         }
         if let known, known.epoch == collection.epoch, try !known.isOutgrown(in: engine) { return known }
-        let layout = try ScanLayout(collection, in: engine)
+        let layout = try ScanLayout(collection, in: engine, rowsMin: rowsMin)
         change { contents in
             let others = contents.entries.filter { $0.key.engine == source.engine && $0.key != source }
             if others.count >= Self.collectionsOfEngineMax {

@@ -17,6 +17,9 @@ final class ColumnScan {
     private var stretches: Range<Int>
     /// Of the next segment; nil where the stretch has changed since the scan's version, so that it is not shared.
     private var address: ColumnCache.Address?
+    /// What the run had left when a scan began that is drained.
+    private let stepsAtStart: Int?
+    private var stretchesRead = 0
     /// The records that no batch has stood for.
     private(set) var rest: KeyRange
     /// How many documents the batches have stood for.
@@ -31,11 +34,13 @@ final class ColumnScan {
 
     var givesBatches: Bool { plan.givesBatches }
 
+    /// - Parameter isDrained: whether all of it is read within the run at hand.
     /// - Precondition: the view ``ReadView/isFixed``.
     init(
         _ plan: ColumnPlan, stretches: Range<Int>, of layout: ScanLayout, in cache: ColumnCache,
-        collection: CollectionState, view: ReadView
+        collection: CollectionState, view: ReadView, isDrained: Bool
     ) {
+        stepsAtStart = isDrained ? WorkMeter.current?.stepsLeft : nil
         (self.plan, self.stretches, self.layout, self.cache) = (plan, stretches, layout, cache)
         (self.collection, self.view) = (collection, view)
         rest = KeyRange(
@@ -46,6 +51,7 @@ final class ColumnScan {
 
     /// The next segment with the rows that are selected; nil at the end.
     func nextBatch() throws -> ColumnBatch? {
+        try expectRest()
         guard let stretch = stretches.first.map({ layout.stretches[$0] }),
             let segment = try segment(in: KeyRange(lower: rest.lower, upper: stretch.upper))
         else { return nil }
@@ -60,6 +66,7 @@ final class ColumnScan {
         address?.ordinal += 1
         if segment.end == stretch.upper {
             stretches.removeFirst()
+            stretchesRead += 1
             beginStretch()
         }
         return batch
@@ -86,6 +93,16 @@ final class ColumnScan {
         }
         nextRow = position
         return cursor
+    }
+
+    /// Ends a run whose steps will not last at the rate so far, so that little is lost when it begins anew with all
+    /// threads.
+    private func expectRest() throws {
+        guard stretchesRead > 0, let stepsAtStart, let left = WorkMeter.current?.stepsLeft, left < stepsAtStart else {
+            return
+        }
+        let expected = (stepsAtStart - left) / stretchesRead * stretches.count
+        if expected > left { try WorkMeter.count(expected) }
     }
 
     private func beginStretch() {

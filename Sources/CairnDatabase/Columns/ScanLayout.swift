@@ -19,12 +19,15 @@ final class ScanLayout: Sendable {
     /// Estimates, when it was made: of all entries, and of those of the last stretch.
     private let entries: (all: Int, last: Int)
 
-    init(_ collection: CollectionState, in engine: Engine) throws {
+    /// - Parameter rowsMin: no stretch of fewer documents is made for the sake of threads: in a short segment few rows
+    ///   share a class.
+    init(_ collection: CollectionState, in engine: Engine, rowsMin: Int) throws {
         epoch = collection.epoch
         let all = KeySpace.records(of: collection.id)
         let bytes = try engine.estimateTableBytes(from: all.lower[...], to: all.upper[...])
-        let count = min(
-            max(Int(bytes / Self.stretchBytes), Self.stretchCounts.lowerBound), Self.stretchCounts.upperBound)
+        let rows = try engine.estimateEntries(from: all.lower[...], to: all.upper[...])
+        let least = min(Self.stretchCounts.lowerBound, max(1, rows / rowsMin))
+        let count = min(max(Int(bytes / Self.stretchBytes), least), Self.stretchCounts.upperBound)
         let inner = try engine.splitKeys(from: all.lower[...], to: all.upper[...], parts: count)
         stretches = zip([all.lower] + inner, inner + [all.upper]).map { KeyRange(lower: $0, upper: $1) }
         watch = engine.watch(from: all.lower, to: all.upper, splitAt: inner)

@@ -37,7 +37,7 @@ struct WholeScan: Sendable {
             return nil
         }
         (cache, collection, self.documents) = (query.options.columnCache, query.collection, documents)
-        layout = try cache.layout(of: collection, in: query.engine)
+        layout = try cache.layout(of: collection, in: query.engine, rowsMin: 6 * query.options.documentsReadAtOnce)
     }
 
     /// Has the stream go by columns, if it can.
@@ -55,7 +55,7 @@ struct WholeScan: Sendable {
             }
             stream.source.columns = ColumnScan(
                 plan, stretches: stretch.map { $0..<$0 + 1 } ?? layout.stretches.indices, of: layout, in: cache,
-                collection: collection, view: stream.source.view)
+                collection: collection, view: stream.source.view, isDrained: stream.readsEverything)
         }
         if stretch == nil, stream.readsEverything { try Self.expect(documents: Int(unread * Double(documents))) }
     }

@@ -146,15 +146,29 @@ struct Planner {
     private func isSlowerThanScan(_ plan: Plan, _ needs: QueryNeeds) throws -> Bool {
         if case .index(let index, _, _) = plan.access, index.isClustered { return false }
         guard needs.makesDocuments(by: plan) else { return false }
-        guard let entries = try? view.estimateEntries(of: plan.access), entries > Self.comparedEntriesMin,
+        guard var entries = try? view.estimateEntries(of: plan.access), entries > Self.comparedEntriesMin / 16,
             let documents = estimatedDocuments
         else { return false }
+        entries = max(entries, documents * selectivity(of: plan, entries: entries))
+        guard entries > Self.comparedEntriesMin else { return false }
         let cost = entries * Self.lookupCost
         let fetches = needs.covering(by: plan) == nil
         if fetches, cost > documents { return true }
         guard let share = uncachedShare(), cost > documents * (share + Self.cachedRowCost) else { return false }
         // Entries that cover the query are as quickly read however large the documents are.
         return try fetches || share == 0 || !hasLargeDocuments()
+    }
+
+    /// The share of all documents that so many entries of a plan's index stand for; 0 where that is not known.
+    ///
+    /// The engine estimates by bytes, so in a table that has both it takes entries for fewer than they are, and
+    /// documents for more. The ratio of two estimates within one index is free of that.
+    private func selectivity(of plan: Plan, entries: Double) -> Double {
+        guard case .index(let index, _, _) = plan.access, !index.descriptor.isSparse, index.extractor.condition == nil,
+            index.extractor.wildcard == nil, let end = ByteOrder.successor(ofPrefix: index.prefix),
+            let all = try? view.engine.estimateEntries(from: index.prefix[...], to: end[...], mode: .cacheOnly)
+        else { return 0 }
+        return entries / max(entries, Double(all))
     }
 
     /// Nil while the sizes of the tables are not in memory.

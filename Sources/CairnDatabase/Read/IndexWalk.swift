@@ -116,6 +116,15 @@ final class IndexWalk {
         else { throw undecodable }
     }
 
+    /// The slot of the document that the entry at the cursor is about.
+    func slot(ofEntryAt cursor: RangeCursor) throws -> UInt16 {
+        let entry = cursor.key
+        guard index.id != .ids else { return HashSlot.slot(ofEncodedKey: KeySpace.id(in: entry)) }
+        guard let record = KeySpace.recordPart(ofEntry: entry, descending: descending) else { throw undecodable }
+        return HashSlot.slot(
+            ofEncodedKey: record.dropFirst(KeySpace.headBytes(beginningWith: record[record.startIndex])))
+    }
+
     /// The bytes of an entry by which it has its place in the walk.
     func order(of entry: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
         let values = entry.dropFirst(KeySpace.prefixBytes)

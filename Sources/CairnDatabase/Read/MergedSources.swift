@@ -33,7 +33,11 @@ final class MergedSources {
     private let isDescending: Bool
 
     /// Whether entries are merged, and not documents.
-    private let isByEntries: Bool
+    let isByEntries: Bool
+    /// Set where only the first entry of each run counts, of which each group brings its own.
+    private let runFields: [Bool]?
+    /// What the entries of the run begin with that was chosen from last.
+    private var run: [UInt8] = []
     /// Whose entries have come up to now, in order, and how many of their documents were given out.
     private var chosen: [Int] = []
     private var given = 0
@@ -51,6 +55,7 @@ final class MergedSources {
         }
         places = Array(repeating: Place(), count: all.count)
         isByEntries = all.first?.goesByEntries ?? false
+        runFields = runs?.choice == .first ? runs?.fields : nil
         let hasBirths = parts.first?.collection.hasBirths == true
         switch access {
         case .index(let index, let bounds, let descending):
@@ -83,6 +88,20 @@ final class MergedSources {
 
     /// See ``RecordSource/countEntries(most:)``.
     func countEntries(most: Int) throws -> Int { try all.reduce(0) { try $0 + $1.countEntries(most: most - $0) } }
+
+    /// Passes the first entries in their order, without a look at their documents.
+    ///
+    /// - Returns: how many there were.
+    /// - Precondition: it ``isByEntries``, and has given nothing.
+    func skipEntries(_ most: Int) throws -> Int {
+        try start()
+        var count = 0
+        while count < most, !waiting.isEmpty {
+            try dropFirst()
+            count += 1
+        }
+        return count
+    }
 
     func liftLimit() { for source in all { source.liftLimit() } }
 
@@ -122,11 +141,33 @@ final class MergedSources {
         expected = expected.map { max(0, $0 - count) }
         var counts = Array(repeating: 0, count: all.count)
         while let first = waiting.first, chosen.count < count {
+            guard try beginsRun(all[first].lastEntry) else {
+                try dropFirst()
+                continue
+            }
             chosen.append(first)
             counts[first] += 1
             try advance()
         }
         for (number, count) in counts.enumerated() where count > 0 { try all[number].lookUpEntries(count) }
+    }
+
+    private func beginsRun(_ entry: @autoclosure () -> ArraySlice<UInt8>) throws -> Bool {
+        guard let runFields else { return true }
+        let values = entry().dropFirst(KeySpace.prefixBytes)
+        if !run.isEmpty, ByteOrder.hasPrefix(values, run[...]) { return false }
+        guard let end = StoredValue.end(ofValuesIn: values, descending: runFields) else {
+            throw DatabaseError(.corruption, "an index entry does not decode")
+        }
+        run = Array(values[..<end])
+        return true
+    }
+
+    /// Passes the entry whose turn it is.
+    private func dropFirst() throws {
+        places[waiting[0]] = Place()
+        all[waiting[0]].dropEntry()
+        try advance()
     }
 
     // MARK: - Merging

@@ -9,6 +9,7 @@ final class AggregateStream: DocumentStream {
     private let executor: PipelineExecutor
     private let joined: JoinedCollections?
     private var hasLimit = true
+    let drainsInput: Bool
     /// Whether all that the source has is asked for in any case, and nothing of it but the documents.
     private let takesBatches: Bool
 
@@ -27,7 +28,8 @@ final class AggregateStream: DocumentStream {
         let needsRanks = isRanked || sort != nil
         executor = pipeline.makeExecutor(
             isMeasured: isMeasured, rankOfInput: needsRanks ? { source.rank(before: sort) } : nil)
-        takesBatches = pipeline.drainsInput && !needsRanks
+        drainsInput = pipeline.drainsInput
+        takesBatches = drainsInput && !needsRanks
     }
 
     func rank(before _: SortSpecification?) -> [UInt8] { executor.rank }
@@ -128,8 +130,11 @@ extension Query {
         let batchSize = try body.batchSize()
         // What goes on to other stages may be larger than what a client can be given.
         let documentBytesMax = body.isAnswer ? Pipeline.answerBytesMax : Self.sentBytesMax
+        let stream = try aggregateStream(mayBegin: batchSize != 0)
+        // A joint read keeps no cursor, and the groups would do again what is done by the time of its first result.
+        let isAtOnce = !joint.isEmpty && stream.drainsInput
         return try firstBatch(
-            of: aggregateStream(mayBegin: batchSize != 0), batchSize: batchSize, isRanked: body.isRanked,
+            of: stream, batchSize: isAtOnce ? .max : batchSize, isRanked: body.isRanked,
             documentBytesMax: documentBytesMax)
     }
 

@@ -249,7 +249,7 @@ final class QueryStream: DocumentStream {
 
     func next() throws -> Document? {
         guard remaining != 0 else { return nil }
-        if skip > 0, skipsEntries { matched += try source.countEntries(most: exchange(&skip, with: 0)) }
+        if skip > 0, skipsEntries { matched += try source.skipEntries(exchange(&skip, with: 0)) }
         while let document = try nextInOrder() {
             if skip > 0 {
                 skip -= 1
@@ -298,7 +298,7 @@ final class QueryStream: DocumentStream {
     private var countsByKeys: Bool { if case .index = plan.access { matchesAnyway } else { false } }
 
     /// Whether the documents that are skipped need not be looked up.
-    private var skipsEntries: Bool { countsByKeys && !sorts && source.parts.isEmpty }
+    private var skipsEntries: Bool { countsByKeys && !sorts && source.canSkipEntries }
 
     /// How many documents there are. To be asked instead of any of them.
     func count() throws -> Int {

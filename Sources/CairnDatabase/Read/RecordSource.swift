@@ -466,7 +466,20 @@ final class RecordSource {
     /// Leaves those entries only that it has not moved to.
     func forgetEntries() { ahead.removeTaken() }
 
+    /// Takes back the entry that was taken in last.
+    func dropEntry() { ahead.removeLast() }
+
     // MARK: - Entries by themselves
+
+    /// Whether ``skipEntries(_:)`` keeps the order.
+    var canSkipEntries: Bool { if case .merged(let sources) = way { sources.isByEntries } else { true } }
+
+    /// As ``countEntries(most:)``, before the documents that follow are asked for.
+    func skipEntries(_ count: Int) throws -> Int {
+        guard case .merged(let sources) = way else { return try countEntries(most: count) }
+        defer { keysExamined = sources.keysExamined }
+        return try sources.skipEntries(count)
+    }
 
     /// Passes the first documents that an index leads to, `most` at most, without a look at them. Those of several
     /// groups are passed in no order.
@@ -481,13 +494,13 @@ final class RecordSource {
         var count = 0
         if way.index.isClustered {
             while count < most, try nextOwnKey(way) { count += 1 }
-        } else if ownsEverything, !way.mayRepeat {
+        } else if !way.mayRepeat {
             let limit = view.limit
-            while count < most, try way.next(in: view) != nil {
-                count += 1
+            while count < most, let cursor = try way.next(in: view) {
+                keysRead += 1
                 try limit?.count()
+                if try ownsEverything || collection.owned.contains(way.slot(ofEntryAt: cursor)) { count += 1 }
             }
-            keysRead += count
         } else {
             while count < most, try takeEntry() {
                 count += 1

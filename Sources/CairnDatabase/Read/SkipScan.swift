@@ -38,12 +38,7 @@ final class SkipScan {
     func next(in view: ReadView) throws -> RangeCursor? {
         if let backward, !isRunDone, try backward.next() { return backward }
         while let (cursor, range) = try advance(in: view) {
-            if runs.choice == .anyWithValue, lacksValue(cursor) {
-                // What is left of a run that is done lies behind it.
-                isRunDone = false
-                try view.limit?.count()
-                continue
-            }
+            if runs.choice == .anyWithValue, try !passMissing(cursor, view.limit) { continue }
             let key = cursor.key
             guard let end = StoredValue.end(ofValuesIn: key.dropFirst(KeySpace.prefixBytes), descending: runs.fields)
             else { throw DatabaseError(.corruption, "an index entry does not decode") }
@@ -72,10 +67,20 @@ final class SkipScan {
         backward?.allowDisk()
     }
 
-    /// Null is also the key of what is missing, and undefined that of an empty array.
-    private func lacksValue(_ cursor: RangeCursor) -> Bool {
-        let form = EntryValue.form(at: runs.fields.count, in: cursor.value)
-        return form == .missing || form == .emptyArray
+    /// Moves on to an entry of a value: null is also the key of what is missing, and undefined that of an empty array.
+    ///
+    /// - Returns: false at the end of the range.
+    private func passMissing(_ cursor: RangeCursor, _ limit: ReadLimit?) throws -> Bool {
+        let place = runs.fields.count
+        while true {
+            let form = EntryValue.form(at: place, in: cursor.value)
+            guard form == .missing || form == .emptyArray else { return true }
+            try limit?.count()
+            guard try cursor.next() else {
+                forward = nil
+                return false
+            }
+        }
     }
 
     private var successor: [UInt8] { ByteOrder.successor(ofPrefix: prefix) ?? [] }
