@@ -98,6 +98,11 @@ public final class WorkMeter: Sendable {
         if cairn_steps_take(Int64(steps)) < 0 { try look() }
     }
 
+    /// Ends the run at hand now if it has not so many steps left, and else counts none.
+    package static func expect(_ steps: Int) throws(QueryError) {
+        if let current, steps > current.stepsLeft { try count(steps) }
+    }
+
     /// Counts steps of what cannot fail: the next ``count(_:)`` ends the run if they were too many.
     @inline(__always)
     static func charge(_ steps: Int) { _ = cairn_steps_take(Int64(steps)) }

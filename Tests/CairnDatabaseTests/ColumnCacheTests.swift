@@ -92,7 +92,13 @@ import Testing
             // Fails at some documents, perhaps behind the limit.
             ["$expr": ["$gt": [["$divide": [9, "$n"]], 1]]],
         ])
-        let input = pick([field(), field(), 1, ["$cond": [["$gt": [field(), 1]], field(), "$n"]]])
+        let inputs: [Value] = [
+            field(), field(), 1, ["$cond": [["$gt": [field(), 1]], field(), "$n"]], ["$ifNull": [field(), field()]],
+            ["$cond": [["$and": ["$n", ["$isNumber": "$a"]]], ["$multiply": ["$a", ["$divide": [4, 1]], "$n"]], 0]],
+            ["$let": ["vars": ["x": field()], "in": ["$cmp": ["$$x", field()]]]],
+            ["$eq": [["$map": ["input": [field()], "in": ["$type": "$$this"]]], [["$type": field()]]]],
+        ]
+        let input = pick(inputs)
         let accumulator = pick(["$sum", "$avg", "$min", "$max", "$first", "$last", "$push", "$addToSet"])
         let group: Document = [
             "_id": pick([.null, field(), ["u": field(), "v": field()], ["$type": field()]]), "n": ["$sum": 1],
@@ -122,6 +128,8 @@ import Testing
             aggregate(["$match": .document(filter)], ["$unwind": "$a"], ["$count": "n"]),
             aggregate(["$match": .document(filter)], pick(changes), ["$group": .document(orderless)]),
             aggregate(pick(changes), pick(changes), ["$group": .document(orderless)]),
+            aggregate(["$match": .document(filter)], ["$unwind": pick(["$a", "$b"])], ["$group": .document(group)]),
+            aggregate(["$unwind": "$a"], ["$match": .document(filter)], ["$group": .document(group)]),
         ])
         if pick([true, false, false]) { question.body.set("collation", ["locale": "en", "strength": 2]) }
         return question
@@ -224,6 +232,17 @@ import Testing
             #expect(try answer(question, in: group) == answer(question, in: group, byDocuments: true))
         }
         #expect(group.options.columnCache.byteCount < 1 << 20)
+    }
+
+    @Test func theElementsOfASegmentMayBeMoreThanABatchOrADictionaryTakes() throws {
+        let group = try filled(ColumnCache())
+        let question = Self.aggregate(
+            ["$unwind": "$few"], ["$group": ["_id": "$n", "sum": ["$sum": "$few"], "last": ["$last": "$few"]]])
+        for (count, distinct) in [(40_000, 100), (70_000, 70_000)] {
+            let elements = BSONArray((0..<count).map { Value($0 % distinct) })
+            try group.update(["_id": 2_000], ["$set": ["few": .array(elements)]])
+            #expect(try answer(question, in: group) == answer(question, in: group, byDocuments: true))
+        }
     }
 
     @Test func groupsSpillInTheMiddleOfABatch() throws {

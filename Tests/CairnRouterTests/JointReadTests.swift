@@ -124,6 +124,7 @@ struct JointReadTests {
             ],
             [["$match": ["a": 2]], ["$group": ["_id": .null, "sum": ["$sum": "$b"], "mean": ["$avg": "$c"]]]],
             [["$match": ["a": 2]], ["$count": "n"]],
+            [["$match": ["_id": 9]], ["$unionWith": ["coll": "names", "pipeline": [["$sort": ["_id": -1]]]]]],
         ]
         for pipeline in pipelines {
             let body: Document = ["aggregate": "things", "pipeline": .array(BSONArray(pipeline)), "cursor": [:]]
@@ -210,6 +211,16 @@ struct JointReadTests {
         cluster.clock.advance(nanoseconds: 1_100_000_000)
         #expect(try await cluster.all("things", filter: ["a": 3]).count == 9)
         #expect(observed.joint == 2)
+    }
+
+    @Test func giveAllThatTheyHaveGrouped() async throws {
+        try await fill(1_500)
+        let before = cluster.requests[.aggregate, default: 0]
+        let groups = try await cluster.drain([
+            "aggregate": "things", "pipeline": [["$group": ["_id": "$c"]]], "cursor": [:],
+        ])
+        #expect(Set(groups).count == 1_500)
+        #expect(cluster.requests[.aggregate, default: 0] == before + 1)
     }
 
     @Test func areLeftToTheGroupsWhenTheyAreLong() async throws {

@@ -1,6 +1,7 @@
 import CairnBSON
 import CairnBase
 import CairnDatabase
+import CairnProtocol
 import CairnReplication
 import CairnRouter
 import CairnTestSupport

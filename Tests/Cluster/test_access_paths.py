@@ -181,6 +181,14 @@ def test_an_index_that_leads_to_most_documents_is_left_for_a_scan(db):
     assert twins.examined(find="indexed", filter={}, sort={"a": 1}, skip=20_000, limit=5) == (20_005, 5)
 
 
+def test_the_share_of_an_index_is_known_where_one_table_has_it_beside_large_documents(twins):
+    chance = random.Random(1)
+    twins.fill(({"a": number % 100, "b": number % 7, "text": chance.randbytes(400)} for number in range(40_000)), "a")
+    twins.indexed.database.client.admin.command("fsync")
+    assert twins.examined(count="indexed", query={"a": {"$gte": 10}, "b": 3}) == (0, 40_000)
+    assert twins.examined(count="indexed", query={"a": {"$lt": 5}, "b": 3}) == (2_000, 2_000)
+
+
 @pytest.mark.parametrize("count", [3, 1_500])
 def test_a_join_with_a_pipeline_finds_what_its_equality_means(twins, count):
     keys = [*range(700), *[None, [1, 2], [], "a", {"$gt": 1}] * 20]

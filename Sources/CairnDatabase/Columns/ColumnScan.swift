@@ -101,8 +101,7 @@ final class ColumnScan {
         guard stretchesRead > 0, let stepsAtStart, let left = WorkMeter.current?.stepsLeft, left < stepsAtStart else {
             return
         }
-        let expected = (stepsAtStart - left) / stretchesRead * stretches.count
-        if expected > left { try WorkMeter.count(expected) }
+        try WorkMeter.expect((stepsAtStart - left) / stretchesRead * stretches.count)
     }
 
     private func beginStretch() {

@@ -69,8 +69,5 @@ struct WholeScan: Sendable {
         return query.options.columnCache.uncachedShare(of: plan.paths, query.collection, in: query.engine)
     }
 
-    private static func expect(documents: Int) throws {
-        let steps = documents * stepsOfDocument
-        if let meter = WorkMeter.current, steps > meter.stepsLeft { try WorkMeter.count(steps) }
-    }
+    private static func expect(documents: Int) throws { try WorkMeter.expect(documents * stepsOfDocument) }
 }

@@ -53,7 +53,8 @@ package struct BuildIndexBody: OperationBody {
     package var index: IndexID? { index("index") }
     /// What the last step's reply said; nil for the first.
     package var resume: Binary? { document["resume"]?.asBinary }
-    package var documentsMax: Int { min(max(document["steps"]?.intExactly ?? 250, 1), 100_000) }
+    /// Nil leaves that to the group.
+    package var documentsMax: Int? { document["steps"]?.intExactly.map { min(max($0, 1), 100_000) } }
 }
 
 /// How far a walk over a collection has come: the filling of an index, or a copy.

@@ -25,6 +25,7 @@ public struct PreparedWrite: Sendable {
     var oldSessions: SessionExpiry?
     /// The documents of a step of an index build, if they were hard to find.
     var indexStep: IndexBuildStep?
+    var indexRun: IndexRun.Progress?
     /// What takes long to work out from their documents.
     var done: [Int: StatementWork] = [:]
     /// How often the same statement was prepared. After a few times the write goes on wherever it leads: its documents

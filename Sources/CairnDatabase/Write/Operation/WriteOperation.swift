@@ -184,6 +184,12 @@ struct WriteOperation {
         prepared?.matches = (statement, matches)
     }
 
+    mutating func askForIndexRun() -> WriteNeed {
+        if prepared == nil { prepared = PreparedWrite() }
+        prepared?.indexRun = .wanted
+        return .read
+    }
+
     // MARK: - What it sees
 
     /// The tip over the newest applied state, or its transaction's writes over the snapshot.

@@ -10,7 +10,9 @@ extension WritePreparation {
     func readForUpkeep(_ prepared: inout PreparedWrite) -> Bool {
         switch (request.operation, collection) {
         case (.expireSessions, _): prepared.oldSessions = try? findOldSessions()
-        case (.buildIndex, let collection?): try? readForIndexBuild(of: collection, &prepared)
+        case (.buildIndex, let collection?):
+            if case .wanted? = known.indexRun { prepared.indexRun = .made(nil) }
+            try? readForIndexBuild(of: collection, &prepared)
         case (.expireDocuments, let collection?):
             prepared.expired = try? Expiry(request, in: collection)?.records(
                 ReadView(engine: engine, version: nil), bytesMax: options.proposalBytesMax)
@@ -37,6 +39,13 @@ extension WritePreparation {
         let view = ReadView(engine: engine, version: nil)
         // Once the index is applied, a document that the walk misses has got its entries from its insertion.
         let isApplied = try view.get(SystemKey.indexFlags(collection.id, index.id).bytes[...]) != nil
+        if isApplied, case .wanted? = known.indexRun,
+            let run = try IndexRun(BuildIndexBody(request.body), of: index, in: collection, view, since: since, options)
+        {
+            prepared.indexRun = .made(run)
+            if let next = run.next { _ = view.slots(of: collection, before: next[...], .any) }
+            return
+        }
         let step = try IndexBuildStep(request, of: collection, in: view)
         // The evaluation's own walk is quicker, unless it is long or does not stay in memory.
         if isApplied, isTrial || prepared.rounds > 1 { prepared.indexStep = step }

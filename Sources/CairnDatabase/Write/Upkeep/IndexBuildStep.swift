@@ -8,6 +8,8 @@ struct IndexBuildStep {
     static let bytesMax = 1 << 20
     /// Entries that any step may write: a document with an array has many.
     private static let entriesLeast = 2_000
+    /// Documents that the loop reads for a step.
+    private static let documentsMax = 250
 
     private(set) var records: [(key: [UInt8], document: Document)] = []
     /// The key of the record behind them; nil when there is none.
@@ -16,13 +18,11 @@ struct IndexBuildStep {
     let entriesMax: Int
 
     init(_ request: GroupRequest, of collection: CollectionState, in view: ReadView) throws {
-        var lower = KeySpace.prefix(collection.id, .records)
         let asked = BuildIndexBody(request.body)
-        if let resume = asked.resume { lower += resume.data }
-        let limit = asked.documentsMax
+        let limit = asked.documentsMax ?? Self.documentsMax
         entriesMax = max(limit, Self.entriesLeast)
         var bytes = 0
-        let cursor = try view.range(lower: lower[...], upper: KeySpace.prefix(collection.id, IndexID(1))[...])
+        let cursor = try Self.records(of: collection, asked, in: view)
         while try cursor.next() {
             guard records.count < limit, bytes < Self.bytesMax else {
                 next = Array(cursor.key)
@@ -31,6 +31,19 @@ struct IndexBuildStep {
             records.append((Array(cursor.key), Document(trusted: cursor.value)))
             bytes += cursor.value.count
         }
+    }
+
+    /// Of some records, whose documents ``renewed(in:)`` reads.
+    private init(_ keys: [[UInt8]], next: [UInt8]?) {
+        (records, self.next, entriesMax) = (keys.map { ($0, Document()) }, next, Self.entriesLeast)
+    }
+
+    /// The records that the build has not come to.
+    static func records(of collection: CollectionState, _ asked: BuildIndexBody, in view: ReadView) throws
+        -> RangeCursor
+    {
+        let all = KeySpace.records(of: collection.id)
+        return try view.range(lower: (all.lower + (asked.resume?.data ?? []))[...], upper: all.upper[...])
     }
 
     /// The same documents as they are now, without a walk past the deleted ones between them.
@@ -62,12 +75,24 @@ struct IndexBuildStep {
         guard index.isMaintained else {
             throw QueryError(.indexBuildAborted, "index \(index.descriptor.name) is of rules that this node lacks")
         }
-        var step =
-            try write.prepared?.indexStep?.renewed(in: write.view)
-            ?? IndexBuildStep(request, of: collection, in: write.view)
+        var run: IndexRun?
+        if takesRun(request, for: index, write) {
+            guard case .made(let made)? = write.prepared?.indexRun else { return .needs(write.askForIndexRun()) }
+            run = made
+        }
+        let outdated = run?.outdated(by: write.term.recent, in: collection.id)
+        let known = outdated.map { IndexBuildStep($0.records, next: run?.next) } ?? write.prepared?.indexStep
+        var step = try known?.renewed(in: write.view) ?? IndexBuildStep(request, of: collection, in: write.view)
         var (added, flags) = (IndexChanges(), index.flags)
         if let need = try step.validate(index, of: collection, into: &added, &flags, &write) { return .needs(need) }
 
+        var scanned = step.records.count
+        if let run, let outdated {
+            try write.put(IndexChanges(bulks: [run.bulk]), in: collection)
+            added.removed = outdated.entries
+            flags.formUnion(run.flags.stored(at: write.term.catalog.level))
+            scanned = run.documentCount
+        }
         try write.put(added, in: collection)
         if step.next == nil { flags.insert(.ready) }
         if flags != index.flags {
@@ -77,7 +102,14 @@ struct IndexBuildStep {
         write.term.closeBatchIfFull(write.context)
         let slots = step.next.map { write.view.slots(of: collection, before: $0[...], .cacheOnly) }
         let resume = step.next?.dropFirst(KeySpace.prefixBytes)
-        return .ready(GroupReply(StepReply(scanned: step.records.count, resume: resume, slots: slots)))
+        return .ready(GroupReply(StepReply(scanned: scanned, resume: resume, slots: slots)))
+    }
+
+    /// Whether a worker is to make the step's entries. It cannot see what collides or is locked, and a collection that
+    /// one step fills is not worth the way.
+    private static func takesRun(_ request: GroupRequest, for index: IndexState, _ write: WriteOperation) -> Bool {
+        write.canOffload && !index.descriptor.isUnique && BuildIndexBody(request.body).resume != nil
+            && !write.term.hasTransactions && write.term.journals.isEmpty
     }
 
     /// Finds the entries to write, and what collides, before anything is written. The step ends early, before the
