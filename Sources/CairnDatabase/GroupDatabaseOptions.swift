@@ -69,6 +69,8 @@ public struct GroupDatabaseOptions: Sendable {
     public var argumentBytesAtOnce = 32 << 10
     /// Steps of a deferred read after which it makes way for others that may take less (``DeferredRead/isLong``).
     public var stepsOfShortReads = 2_000_000
+    /// Lets some of those go on instead; nil for none.
+    public var overruns: OverrunPermits?
     /// Steps that the conditions and expressions of one write may take. Writes of a group are evaluated one after the other, so
     /// one that needs more than this, a fraction of a second, is refused.
     public var writeStepsMax = 8_000_000

@@ -38,6 +38,9 @@ public final class WorkMeter: Sendable {
     private let ended = Atomic(End.none)
     private let interruption: Interruption?
     private let isOverdue: (@Sendable () -> Bool)?
+    private let takeOverrun: (@Sendable () -> Bool)?
+    private let mayOverrun = Atomic(true)
+    private let isOverrunning = Atomic(false)
     /// What the large values that the run makes on its way are taken from, beside what the query's stages gather.
     let memory: MemoryAccount?
 
@@ -46,10 +49,12 @@ public final class WorkMeter: Sendable {
     ///   - memory: what has to have room for large values on their way; nil for no more than each evaluation's own limit.
     ///   - interruption: what ends the run from outside.
     ///   - isOverdue: whether the time for the run is over; asked now and then.
+    ///   - takeOverrun: whether the run may go on without a bound of steps; asked once, when they are used up.
     public init(
         steps: Int = .max, memory: MemoryAccount? = nil, interruption: Interruption? = nil,
-        isOverdue: (@Sendable () -> Bool)? = nil
+        isOverdue: (@Sendable () -> Bool)? = nil, takeOverrun: (@Sendable () -> Bool)? = nil
     ) {
+        self.takeOverrun = takeOverrun
         beyond = Atomic(steps)
         self.memory = memory
         self.interruption = interruption
@@ -86,6 +91,12 @@ public final class WorkMeter: Sendable {
     /// Why the run was ended, so that what came of it is not to be used.
     public var end: End { ended.load(ordering: .relaxed) }
 
+    /// Whether the run has gone on beyond its steps.
+    public var hasOverrun: Bool { isOverrunning.load(ordering: .relaxed) }
+
+    /// Has the run end with its steps, since it is better begun anew elsewhere.
+    package func forbidOverrun() { mayOverrun.store(false, ordering: .relaxed) }
+
     /// Whether the run was ended.
     public var isSpent: Bool { end != .none }
 
@@ -100,7 +111,9 @@ public final class WorkMeter: Sendable {
 
     /// Ends the run at hand now if it has not so many steps left, and else counts none.
     package static func expect(_ steps: Int) throws(QueryError) {
-        if let current, steps > current.stepsLeft { try count(steps) }
+        guard let current, steps > current.stepsLeft else { return }
+        current.forbidOverrun()
+        try count(steps)
     }
 
     /// Counts steps of what cannot fail: the next ``count(_:)`` ends the run if they were too many.
@@ -167,6 +180,10 @@ public final class WorkMeter: Sendable {
         let debt = Int(-cairn_steps_get())
         var rest = beyond.load(ordering: .relaxed)
         if debt > rest, isLimit.load(ordering: .relaxed) { rest += Int(cairn_passed_exchange(0)) }
+        if debt > rest, mayOverrun.exchange(false, ordering: .relaxed), takeOverrun?() == true {
+            isOverrunning.store(true, ordering: .relaxed)
+            rest = .max
+        }
         let reason: End =
             if interruption?.isRaised == true {
                 .interruption

@@ -41,6 +41,7 @@ final class NodeShared: Sendable {
     let stageMemory = StageMemory()
     let workers: WorkerPools
     let longQueryHelpers: LongQueryHelpers
+    let overruns = OverrunPermits(max(1, System.coreCount / 2))
     /// The data keys, once the folder is open; nil where data is in the clear.
     let dataKeys = Mutex<DataKeyUpkeep?>(nil)
     /// As this node's replica of the meta group has it; see ``BackupService``.

@@ -55,6 +55,22 @@ import Testing
         return reply
     }
 
+    @Test(arguments: [0, 1]) func aReadGoesOnBeyondItsStepsWhileThereIsAPermit(permits: Int) throws {
+        let overruns = OverrunPermits(permits)
+        (group.options.stepsOfShortReads, group.options.overruns) = (500, overruns)
+        try reopenCold()
+        let body: Document = ["filter": ["a": ["$gte": 0]], "sort": ["pad": 1, "a": -1], "batchSize": 2]
+        var outcome = try deferred(group.request(.find, body)).run()
+        let long = group.database.longRead(of: outcome)
+        #expect((long == nil) == (permits == 1))
+        if let long { outcome = long.run() }
+        let first = try #require(group.database.conclude(outcome, group.context)).result.get()
+        #expect(first.documents.map { $0["a"] } == [299, 298])
+        #expect(overruns.take() == (permits == 1), "it has given its permit back")
+        let cursor = try #require(first.body["cursor"])
+        #expect(try deferred(group.request(.getMore, ["cursor": cursor])).isLong)
+    }
+
     func conclude(_ read: DeferredRead) throws -> GroupReply {
         switch group.database.conclude(read.run(), group.context) {
         case .reply(let reply): return reply

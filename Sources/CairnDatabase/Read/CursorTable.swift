@@ -19,7 +19,8 @@ final class OpenCursor: Sendable {
     /// What its reads take large values from.
     let memory: MemoryAccount?
     /// Whether the query needed long for its first batch.
-    let isLong: Bool
+    var isLong: Bool { hasBeenLong.load(ordering: .relaxed) }
+    private let hasBeenLong: Atomic<Bool>
     /// Bytes of the largest document that it may give.
     private let documentBytesMax: Int
     private let spill: (any SpillStore)?
@@ -73,7 +74,7 @@ final class OpenCursor: Sendable {
         self.bytesMax = bytesMax
         self.interruption = interruption
         self.memory = memory
-        self.isLong = isLong
+        hasBeenLong = Atomic(isLong)
         self.spill = spill
         self.documentBytesMax = documentBytesMax
         let queryBytes = queryLength > Self.unnoticedQueryLength ? queryLength * Self.parsedBytesPerByte : 0
@@ -102,6 +103,7 @@ final class OpenCursor: Sendable {
     /// - Throws: what the stream throws; what was read before is lost then, so that the cursor cannot go on.
     func batch(count: Int) throws -> (documents: [Document], isExhausted: Bool) {
         guard count > 0 else { return ([], false) }
+        defer { if WorkMeter.current?.hasOverrun == true { hasBeenLong.store(true, ordering: .relaxed) } }
         return try reading.withLock { reading in
             memory?.endRest(reading.restingBytes)
             reading.restingBytes = 0

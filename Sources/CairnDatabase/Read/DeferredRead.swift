@@ -113,12 +113,25 @@ public struct DeferredRead: Sendable {
         }
     }
 
+    /// Nil for a read that must not overrun: single operations wait for a lookup's thread, a long request has to be
+    /// admitted by its memory, and a joint read has the groups to go to.
+    private var overruns: OverrunPermits? {
+        guard case .query(let query) = work, !isLookup, query.joint.isEmpty,
+            query.request.body.byteCount <= query.options.argumentBytesAtOnce
+        else { return nil }
+        return query.options.overruns
+    }
+
     /// Does the work, which may take as long as the disk does, until it is overdue or interrupted. Once, on any thread.
     ///
     /// - Parameter isOverdue: whether the time for an answer is over; asked every millisecond or so.
     public func run(isOverdue: (@Sendable () -> Bool)? = nil) -> Outcome {
         var damage: StorageError?
-        let meter = WorkMeter(steps: stepsMax, memory: memory, interruption: interruption, isOverdue: isOverdue)
+        let overruns = overruns
+        let meter = WorkMeter(
+            steps: stepsMax, memory: memory, interruption: interruption, isOverdue: isOverdue,
+            takeOverrun: { overruns?.take() == true })
+        defer { if meter.hasOverrun { overruns?.giveBack() } }
         func attempt<Value>(_ body: () throws -> Value) -> Result<Value, GroupFailure> {
             do {
                 let value = try meter.run(body)

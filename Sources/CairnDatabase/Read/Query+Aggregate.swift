@@ -152,26 +152,24 @@ extension Query {
             try scan.prepare(source, for: sample.map { .sample($0) } ?? .pipeline(pipeline))
             if let shared = try sharedAggregate(source, pipeline, scan) { return shared }
         }
-        // Groups have columns, and work side by side.
-        if mayBegin, pipeline.copiesInput || !joint.isEmpty { try leaveIfLong(source) }
+        if mayBegin, !joint.isEmpty { try leaveIfLong(source) }
         return AggregateStream(source: source, pipeline: pipeline, joined: joinedCollections, isRanked: body.isRanked)
     }
 
-    /// What it takes to copy, sort and change a document.
-    private static let stepsOfCopiedDocument = 96
+    /// What it takes to look a document up, and to sort or group it.
+    private static let stepsOfDrainedDocument = 96
 
-    /// Ends a short read before it has begun, where its plan leads to more documents than it has steps to work on.
+    /// Ends a joint read before it has begun, where its plan leads to many documents: the groups have columns, and work
+    /// side by side.
     private func leaveIfLong(_ source: QueryStream) throws {
-        guard documentsMax == nil, !isLong, source.readsEverything, source.source.columns == nil,
-            source.needs.runs(by: source.plan) == nil
-        else { return }
+        guard documentsMax == nil, source.readsEverything, source.needs.runs(by: source.plan) == nil else { return }
         let view = source.source.view
         var entries = try view.estimateEntries(of: source.plan.access)
         if entries.isInfinite {
             let records = KeySpace.records(of: collection.id)
             entries = try Double(view.engine.estimateEntries(from: records.lower[...], to: records.upper[...]))
         }
-        try WorkMeter.expect(Int(entries) * max(1, source.source.parts.count) * Self.stepsOfCopiedDocument)
+        try WorkMeter.expect(Int(entries) * max(1, source.source.parts.count) * Self.stepsOfDrainedDocument)
     }
 
     /// A pipeline that wants to know no more of the documents than how many there are; nil for any other.

@@ -22,8 +22,8 @@ extension Query {
     func sharedAggregate(
         _ source: QueryStream, _ pipeline: Pipeline, _ scan: WholeScan
     ) throws -> sending AggregateStream? {
-        guard isShareable, let split = try pipeline.splitForParts(partBytesMax: Self.heldBytesMax),
-            split.whole.drainsInput
+        guard pipeline.splitsForParts, isShareable(scan),
+            let split = try pipeline.splitForParts(partBytesMax: Self.heldBytesMax), split.whole.drainsInput
         else { return nil }
         let shown = split.part.neededPaths
         let work = try sharing(source, scan) { part -> [Document]? in
@@ -67,9 +67,8 @@ extension Query {
 
     /// The first documents that `source` would bring, when it has to sort all that there are; nil if that is one thread's work.
     func sharedSort(of source: QueryStream, _ arguments: FindArguments, _ scan: WholeScan) throws -> AggregateStream? {
-        guard isShareable, source.sorts, let sort = arguments.sort, let wanted = arguments.wanted,
-            !arguments.returnsKey,
-            !arguments.showsRecordID
+        guard source.sorts, let sort = arguments.sort, let wanted = arguments.wanted, !arguments.returnsKey,
+            !arguments.showsRecordID, isShareable(scan)
         else { return nil }
         let stages: [Document] = [["$sort": .document(sort)], ["$limit": .int64(Int64(wanted))]]
         return try sharedAggregate(source, Pipeline(parsing: stages, context: queryContext(of: arguments)), scan)
@@ -107,14 +106,19 @@ extension Query {
         }
     }
 
-    /// Whether several threads may look for what a scan would bring.
-    private var isShareable: Bool { isLong && options.helpers != nil }
+    /// Whether several threads may look for what a scan would bring. A short read that could have them as a long one
+    /// does not overrun.
+    private func isShareable(_ scan: WholeScan) -> Bool {
+        guard options.helpers != nil, scan.layout.stretches.count > 1 else { return false }
+        WorkMeter.current?.forbidOverrun()
+        return isLong
+    }
 
     /// Has several threads do `work` with each part of what `source` would bring. Nil if that is one thread's work.
     private func sharing<Outcome>(
         _ source: QueryStream, _ scan: WholeScan, _ work: @escaping @Sendable (Part) throws -> Outcome
     ) throws -> SharedWork<Outcome>? {
-        guard isShareable, let helpers = options.helpers, scan.layout.stretches.count > 1 else { return nil }
+        guard isShareable(scan), let helpers = options.helpers else { return nil }
         let filterContext = try queryContext(of: FindArguments(request.body))
         let (filter, choice) = (source.filter, source.choice)
         let shared = SharedWork(count: scan.layout.stretches.count) { [self] part in

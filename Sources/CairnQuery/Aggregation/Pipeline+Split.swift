@@ -103,24 +103,29 @@ extension Pipeline {
     /// - Parameter partBytesMax: what a stage may hold of one part, which does not go to the disk.
     /// - Invariant: as of ``Split``; and the second one asks for all that there is before it gives anything.
     public func splitForParts(partBytesMax: Int) throws(QueryError) -> (part: Pipeline, whole: Pipeline)? {
+        guard splitsForParts else { return nil }
+        let split = split()
+        var partContext = context
+        partContext.spill = nil
+        partContext.groupBytesMax = min(partBytesMax, context.groupBytesMax)
+        partContext.sortBytesMax = min(partBytesMax, context.sortBytesMax)
+        return (
+            try Pipeline(parsing: split.shard, context: partContext, allowsInternal: true),
+            try Pipeline(parsing: split.merge, context: context, allowsInternal: true)
+        )
+    }
+
+    /// Whether ``splitForParts(partBytesMax:)`` gives two pipelines.
+    public var splitsForParts: Bool {
         for step in steps {
             switch step.stage {
             case .match, .transform, .unwind, .redact: continue
-            case .group(let group) where group.role == .whole: break
-            case .sort(_, let limit?) where limit <= Self.firstDocumentsMax: break
-            default: return nil
+            case .group(let group): return group.role == .whole
+            case .sort(_, let limit?): return limit <= Self.firstDocumentsMax
+            default: return false
             }
-            let split = split()
-            var partContext = context
-            partContext.spill = nil
-            partContext.groupBytesMax = min(partBytesMax, context.groupBytesMax)
-            partContext.sortBytesMax = min(partBytesMax, context.sortBytesMax)
-            return (
-                try Pipeline(parsing: split.shard, context: partContext, allowsInternal: true),
-                try Pipeline(parsing: split.merge, context: context, allowsInternal: true)
-            )
         }
-        return nil
+        return false
     }
 }
 

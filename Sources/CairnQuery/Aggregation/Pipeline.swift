@@ -157,11 +157,6 @@ public struct Pipeline: Sendable {
         return false
     }
 
-    /// Whether it makes a copy of each document, or several, before it has made fewer of them.
-    public var copiesInput: Bool {
-        steps.first { $0.stage.copiesDocuments || $0.stage.drainsInput }?.stage.copiesDocuments ?? false
-    }
-
     /// Whether the result is the same in whatever order the documents come, except for the order of its groups.
     public var ignoresInputOrder: Bool {
         for step in steps {

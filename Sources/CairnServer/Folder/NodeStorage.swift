@@ -236,6 +236,7 @@ final class NodeStorage: Sendable {
         options.columnCache = columns
         options.stageMemory = shared.stageMemory
         options.helpers = shared.longQueryHelpers
+        options.overruns = shared.overruns
         return options
     }
 
