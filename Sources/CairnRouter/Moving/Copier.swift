@@ -162,6 +162,8 @@ private final class CollectionCopying: CatalogClient {
         } catch  where error.code == .conflictingOperationInProgress && !shape.yields {
             try await setSeal(to: false)
             try await store.install(original.descriptor, context)
+            await caller.sleep(nanoseconds: options.retryPauseNanosecondsMax)
+            try command.checkInterruption()
             return false
         }
     }
