@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnProtocol
 import CairnRouter
 import Testing
 
