@@ -178,12 +178,14 @@ struct CrudTests {
         }
         // Only a router can do these.
         let begun = cluster.commandsBegun
-        for stage in [["$facet": ["n": [["$count": "n"]]]], ["$unionWith": "other"], ["$_internalCountEqual": [:]]]
-            as [Value]
-        {
-            _ = try await aggregate([stage])
+        let inner: Value = [["$unionWith": "other"]]
+        for stage in [["$facet": ["n": inner]], ["$unionWith": ["coll": "other", "pipeline": inner]]] as [Value] {
+            #expect(try await aggregate([stage])["ok"] == 1)
         }
-        #expect(try await aggregate([["$_internalCountEqual": [:]]])["code"] == 40324)
+        let hidden: Value = ["$_internalCountEqual": [:]]
+        for stage in [hidden, ["$facet": ["n": [hidden]]], ["$unionWith": ["coll": "other", "pipeline": [hidden]]]] {
+            #expect(try await aggregate([stage])["code"] == 40324)
+        }
         #expect(cluster.commandsBegun == begun)
     }
 

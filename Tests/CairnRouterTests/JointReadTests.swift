@@ -124,7 +124,7 @@ struct JointReadTests {
             ],
             [["$match": ["a": 2]], ["$group": ["_id": .null, "sum": ["$sum": "$b"], "mean": ["$avg": "$c"]]]],
             [["$match": ["a": 2]], ["$count": "n"]],
-            [["$match": ["_id": 9]], ["$unionWith": ["coll": "names", "pipeline": [["$sort": ["_id": -1]]]]]],
+            [["$match": ["c": 9]], ["$unionWith": ["coll": "names", "pipeline": [["$sort": ["_id": -1]]]]]],
         ]
         for pipeline in pipelines {
             let body: Document = ["aggregate": "things", "pipeline": .array(BSONArray(pipeline)), "cursor": [:]]

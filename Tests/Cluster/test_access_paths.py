@@ -5,7 +5,8 @@ import random
 
 import pytest
 from bson import Regex
-from closed import code
+from closed import code, running
+from conftest import Cluster
 
 VALUES = [None, 0, 1, 2, 2.5, 7, "a", "b", True, {"k": 1}]
 
@@ -181,12 +182,16 @@ def test_an_index_that_leads_to_most_documents_is_left_for_a_scan(db):
     assert twins.examined(find="indexed", filter={}, sort={"a": 1}, skip=20_000, limit=5) == (20_005, 5)
 
 
-def test_the_share_of_an_index_is_known_where_one_table_has_it_beside_large_documents(twins):
+def test_the_share_of_an_index_is_known_where_one_table_has_it_beside_large_documents():
     chance = random.Random(1)
-    twins.fill(({"a": number % 100, "b": number % 7, "text": chance.randbytes(400)} for number in range(40_000)), "a")
-    twins.indexed.database.client.admin.command("fsync")
-    assert twins.examined(count="indexed", query={"a": {"$gte": 10}, "b": 3}) == (0, 40_000)
-    assert twins.examined(count="indexed", query={"a": {"$lt": 5}, "b": 3}) == (2_000, 2_000)
+    # Other tests' documents in the same tables would bias the estimate of how many there are.
+    with running(Cluster(1)) as cluster:
+        client = cluster.client()
+        twins = Twins(client.shares, "spread")
+        twins.fill(({"a": n % 100, "b": n % 7, "text": chance.randbytes(400)} for n in range(40_000)), "a")
+        client.admin.command("fsync")
+        assert twins.examined(count="indexed", query={"a": {"$gte": 10}, "b": 3}) == (0, 40_000)
+        assert twins.examined(count="indexed", query={"a": {"$lt": 5}, "b": 3}) == (2_000, 2_000)
 
 
 @pytest.mark.parametrize("count", [3, 1_500])

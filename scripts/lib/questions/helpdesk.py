@@ -14,7 +14,8 @@ from .question import Agreement, Dataset, Document, Question, aggregate, count, 
 
 _TICKETS, _AGENTS, _TENANTS = 150_000, 600, 300
 _OPENING = datetime.datetime(2025, 1, 1, tzinfo=datetime.UTC)
-_WORDS = "login invoice export crash slow password refund upgrade mail sync report mobile timeout licence".split()
+_WORDS = ["login", "invoice", "export", "crash", "slow", "password", "refund"]
+_WORDS += ["upgrade", "mail", "sync", "report", "mobile", "timeout", "licence"]
 _LABELS = [f"{area}/{kind}" for area in ("web", "app", "api", "billing") for kind in ("bug", "question", "wish")]
 
 
