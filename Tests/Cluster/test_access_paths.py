@@ -4,7 +4,7 @@ import itertools
 import random
 
 import pytest
-from bson import Regex
+from bson import MaxKey, MinKey, Regex
 from closed import code, running
 from conftest import Cluster
 
@@ -169,6 +169,23 @@ def test_an_index_gives_no_order_by_a_field_once_that_has_had_an_array(twins):
     twins.agree(lambda c: c.insert_one({"_id": 1, "tags": 1, "at": [-1, 200]}).inserted_id)
     found = twins.agree(lambda c: list(c.find({"tags": 1, "at": {"$gt": 97, "$lt": 150}}).sort("at")))
     assert [document["at"] for document in found] == [[-1, 200], 98, 99]
+
+
+@pytest.mark.parametrize("arrays", [[], [[], [2, 7], [None]]])
+@pytest.mark.parametrize("direction", [1, -1])
+def test_what_is_excluded_behind_a_pinned_field_is_not_read(twins, arrays, direction):
+    values = [*VALUES, MinKey(), MaxKey(), float("nan"), *arrays]
+    twins.fill(scattered(1_500, a=range(3), b=values), [("a", 1), ("b", direction)])
+    conditions = [{"$ne": value} for value in values] + [{"$nin": list_} for list_ in ([], [2, None, "a"], [1, [2, 7]])]
+    conditions += [{"$ne": 2, "$gte": 1}, {"$ne": 2, "$in": [1, 2]}, {"$ne": 2, "$nin": [7]}, {"$not": {"$gt": 1}}]
+    conditions += [{"$not": {"$gte": 2, "$lte": 2}}, {"$nin": [Regex("^a")]}, {"$nin": list(range(100))}]
+    for condition in conditions:
+        for query in ({"a": 1, "b": condition}, {"a": {"$in": [0, 2]}, "b": condition}, {"a": condition, "b": 2}):
+            twins.agree(lambda collection, query=query: collection.count_documents(query))
+            twins.agree(lambda collection, query=query: [d["n"] for d in collection.find(query).sort("n")])
+    query = {"a": 1, "b": {"$nin": [2, None]}}
+    if not arrays:
+        assert twins.examined(count="indexed", query=query) == (twins.plain.count_documents(query), 0)
 
 
 def test_an_index_that_leads_to_most_documents_is_left_for_a_scan(db):

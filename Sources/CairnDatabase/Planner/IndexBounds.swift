@@ -49,16 +49,20 @@ struct IndexBounds {
         let wildcard = index.extractor.wildcard
         var prefixes: [[UInt8]] = [index.prefix]
         var boundRoots: Set<BSONString> = []
+        var excluding: [FieldPath] = []
         var isEmpty = false
         for field in 0..<(wildcard?.place ?? index.paths.count) {
             let path = index.paths[field]
             // Entries of one array's elements do not combine: a second field of the same array must not narrow the scan.
             let hasArrays = index.flags.hasArrays(inField: field)
             if hasArrays, boundRoots.contains(path.head) { break }
+            // What `$ne` leaves of a first field is mostly all, and no reason to go by the index.
+            let excludes = field > 0 && !hasArrays && index.collation == nil && filter.hasFewNegations
+            if excludes { excluding.append(path) }
             guard
                 let bounds = filter.bounds(
                     on: path, multikey: hasArrays, collation: index.collation,
-                    listedMax: field == 0 ? Self.listedMax : rangesMax),
+                    listedMax: field == 0 ? Self.listedMax : rangesMax, excludes: excludes),
                 bounds.intervals != [.everything]
             else { break }
             let isHashed = index.extractor.hashedField == field
@@ -99,7 +103,8 @@ struct IndexBounds {
         let bounded = index.paths.prefix(pointFields + (hasRange ? 1 : 0))
         isExact =
             wildcard == nil && index.collation == nil && index.extractor.hashedField == nil
-            && filter.isDecided(byKeysAt: bounded, arrays: index.arrayFields.map { index.paths[$0] })
+            && filter.isDecided(
+                byKeysAt: bounded, arrays: index.arrayFields.map { index.paths[$0] }, excluding: excluding)
         if !hasRange, !isEmpty {
             ranges = prefixes.map { KeyRange(lower: $0, upper: ByteOrder.successor(ofPrefix: $0) ?? []) }
         }

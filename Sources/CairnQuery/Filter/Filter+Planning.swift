@@ -122,10 +122,14 @@ extension Filter {
     ///
     /// - Parameter arrays: those at which a document may have several keys. There one condition is decided by any one
     ///   key, but two could hold of two elements.
-    public func isDecided(byKeysAt paths: ArraySlice<FieldPath>, arrays: [FieldPath]) -> Bool {
+    /// - Parameter excluding: those of them that `$ne` and `$nin` have bounded as well.
+    public func isDecided(
+        byKeysAt paths: ArraySlice<FieldPath>, arrays: [FieldPath], excluding: [FieldPath] = []
+    ) -> Bool {
         var isArrayAsked = false
         func isDecided(_ path: FieldPath, _ predicate: Predicate) -> Bool {
             guard paths.contains(path) else { return false }
+            if case .not = predicate { return excluding.contains(path) && Self.complement(predicate, at: path) != nil }
             guard arrays.contains(path) else { return Self.isDecidedByKey(predicate, hasArrays: path.hasPosition) }
             defer { isArrayAsked = true }
             return !isArrayAsked && !path.hasPosition && Self.isDecidedByKey(predicate, hasArrays: true)
@@ -151,6 +155,27 @@ extension Filter {
         case .regex(let program): program.isPrefixAlone
         default: false
         }
+    }
+
+    /// Of a longer `$nin`, each gap between the values is not worth a seek.
+    private static let excludedMax = 64
+
+    /// Whether its negations are few enough to bound an index: each makes the intervals more that the next one cuts.
+    package var hasFewNegations: Bool { conjuncts.count { if case .not = $0.predicate { true } else { false } } <= 8 }
+
+    /// The keys that `$ne` or `$nin` leaves of a path without arrays; nil for any other condition, and where the keys
+    /// do not decide it.
+    private static func complement(_ predicate: Predicate, at path: FieldPath) -> [ValueInterval]? {
+        guard case .not(let inner) = predicate, !path.hasPosition, inner.listedCount <= excludedMax,
+            isDecidedByKey(inner, hasArrays: false), let points = plainIntervals(of: inner, in: nil),
+            points.allSatisfy(\.isPoint)
+        else { return nil }
+        var left = [ValueInterval.everything]
+        for point in normalized(points) {
+            (left[left.count - 1].upper, left[left.count - 1].includesUpper) = (point.lower, false)
+            left.append(ValueInterval(point.upper, includesLower: false, .maxKey))
+        }
+        return left
     }
 
     /// Whether a value has one key, which no other kind of value has.
@@ -189,10 +214,17 @@ extension Filter {
 
     /// The same, but nil when all that bounds the path is one list of more than `listedMax` values. Its intervals take
     /// longer to make than the list takes to parse, and a loop may wait while the kernel takes their memory back.
-    package func bounds(on path: FieldPath, multikey: Bool, collation: Collation?, listedMax: Int) -> PathBounds? {
+    ///
+    /// - Parameter excludes: whether `$ne` and `$nin` bound it too. Not for a path with arrays, or under a collation.
+    package func bounds(
+        on path: FieldPath, multikey: Bool, collation: Collation?, listedMax: Int, excludes: Bool = false
+    ) -> PathBounds? {
         var candidates: [[ValueInterval]] = []
         var longLists: [Predicate] = []
         for conjunct in conjuncts {
+            if excludes, conjunct.path == path, let left = Self.complement(conjunct.predicate, at: path) {
+                candidates.append(left)
+            }
             for (name, predicate) in Self.expanded(conjunct.path, conjunct.predicate) where name == path {
                 // An array at a position of another array is a key as a whole.
                 if predicate.looksForElement, conjunct.path.components.last?.index != nil { continue }
