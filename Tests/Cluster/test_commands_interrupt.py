@@ -21,9 +21,10 @@ WITHIN = 4.0
 LOOPS = {"$sum": {"$map": {"input": {"$range": [0, 3_000_000]}, "in": {"$sum": {"$map": {"input": {"$range": [0, 3_000_000]}, "in": {"$add": ["$$this", 1]}}}}}}}
 
 # Conditions look at `_id`: a scan by columns evaluates them once for all documents that agree in what they look at.
+NONE = {"$expr": {"$eq": [{"$reduce": {"input": {"$range": [0, 400]}, "initialValue": "$_id", "in": {"$add": ["$$value", "$$this"]}}}, -1]}}
 SLOW = {
-    "scan": {"find": "big", "filter": {"$expr": {"$eq": [{"$reduce": {"input": {"$range": [0, 400]}, "initialValue": "$_id", "in": {"$add": ["$$value", "$$this"]}}}, -1]}}},
-    "count": {"count": "big", "query": {"$expr": {"$eq": [{"$reduce": {"input": {"$range": [0, 400]}, "initialValue": "$_id", "in": {"$add": ["$$value", "$$this"]}}}, -1]}}},
+    "scan": {"find": "big", "filter": NONE},
+    "count": {"count": "big", "query": NONE},
     "group": {"aggregate": "big", "cursor": {}, "pipeline": [{"$unwind": "$list"}, {"$unwind": "$list2"}, {"$unwind": "$list3"}, {"$group": {"_id": "$list", "n": {"$sum": "$_id"}}}]},
     "sort": {"aggregate": "big", "cursor": {}, "pipeline": [{"$set": {"key": {"$reduce": {"input": {"$range": [0, 300]}, "initialValue": "$_id", "in": {"$mod": [{"$add": [{"$multiply": ["$$value", 31]}, 7]}, 65521]}}}}}, {"$sort": {"key": 1}}, {"$limit": 5}]},
     "lookup": {"aggregate": "big", "cursor": {}, "pipeline": [{"$lookup": {"from": "big", "localField": "n", "foreignField": "n", "as": "same"}}, {"$group": {"_id": {"$size": "$same"}}}]},
@@ -32,7 +33,10 @@ SLOW = {
     "let": {"find": "big", "filter": {"$expr": {"$eq": ["$_id", "$$v"]}}, "let": {"v": LOOPS}},
     # Changes of many documents, which go on part by part.
     "update": {"update": "big", "updates": [{"q": {}, "multi": True, "u": [{"$set": {"v": {"$reduce": {"input": {"$range": [0, 4_000]}, "initialValue": 0, "in": {"$add": ["$$value", "$$this"]}}}}}]}]},
-    "delete": {"delete": "big", "deletes": [{"q": {"$expr": {"$eq": [{"$reduce": {"input": {"$range": [0, 400]}, "initialValue": "$_id", "in": {"$add": ["$$value", "$$this"]}}}, -1]}}, "limit": 0}]},
+    "delete": {"delete": "big", "deletes": [{"q": NONE, "limit": 0}]},
+    # Changes of one document, while they search.
+    "updateOne": {"update": "big", "updates": [{"q": NONE, "u": {"$set": {"v": 1}}}]},
+    "findAndModify": {"findAndModify": "big", "query": NONE, "remove": True},
     "index": {"createIndexes": "big", "indexes": [{"key": {"list": 1, "n": 1, "_id": 1}, "name": "slow"}]},
 }
 
@@ -92,7 +96,7 @@ def test_a_killed_operation_ends(big, shared_cluster, name):
     in_time(took < WITHIN, f"it ended after {took:.1f} s")
 
 
-@pytest.mark.parametrize("name", [name for name in SLOW if name not in ("update", "delete")])
+@pytest.mark.parametrize("name", [name for name in SLOW if name not in ("update", "delete", "updateOne", "findAndModify")])
 def test_an_operation_ends_with_its_connection(big, shared_cluster, name):
     other = shared_cluster.node(1)
     host, port = shared_cluster.addresses[0].split(":")

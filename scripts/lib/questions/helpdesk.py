@@ -1,5 +1,5 @@
-"""A help desk from a fixed seed: tickets with comments, and agents. These questions are held out: nobody profiles them,
-so that they say what the engine does for a question that it was not tuned to."""
+"""A help desk from a fixed seed: tickets with comments, and agents. These questions are held out: they say what the
+engine does for one that it was not tuned to. The count by `$ne` is the exception."""
 
 import datetime
 import random
