@@ -51,7 +51,7 @@ KNOWN = {
         r"\{'\$set': \{'(?P<field>[\w.]+)': .*\{'\$set': \{'(?P=field)': |'\$setField': \{'input': \{'x': '\$"
     ),
     "It is not defined whether operands behind a null are evaluated": (
-        r"\$(add|multiply|concat|bit|set[A-Z]).*Cairn: Failure.*'z': None"
+        r"\$(add|multiply|concat|bit|set[A-Z]|zip).*Cairn: Failure.*'z': None"
     ),
     "Cairn adds no months to a date that is more than 290 million years away": (
         r"'\$dateAdd'.*Cairn: Failure\(code=5166406.*MongoDB: .*DatetimeMS\(-?9\d{18}\)"
