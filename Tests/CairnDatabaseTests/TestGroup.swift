@@ -260,24 +260,25 @@ final class TestGroup {
 
     private func query(
         _ filter: Document, _ more: Document, following plan: Plan? = nil
-    ) throws -> QueryStream {
+    ) throws -> QueryPlan {
         var body: Document = ["filter": .document(filter)]
         for element in more { body.set(element.name.string, element.value) }
-        return try QueryStream(
-            view: ReadView(engine: engine, version: engine.lastVersion),
-            collection: try #require(database.catalog[Self.collection]), arguments: try FindArguments(body),
-            context: QueryContext(), options: options, following: plan)
+        let query = Query(
+            engine: engine, group: 1, options: options, collection: try #require(database.catalog[Self.collection]),
+            request: request(.find, body), context: context)
+        return try QueryPlan(
+            FindArguments(body), of: query, trial: plan.map { .init(plan: $0, view: query.makeView()) })
     }
 
     /// All plans that come into question.
     func plans(_ filter: Document, _ more: Document = Document()) throws -> [Plan] {
-        let choice = try query(filter, more).choice
+        let choice = try query(filter, more).selection.choice
         return [choice.winner] + choice.rejected
     }
 
     /// What one of several plans finds.
     func ids(_ filter: Document, _ more: Document, following plan: Plan) throws -> [Value] {
-        let stream = try query(filter, more, following: plan)
+        let stream = try query(filter, more, following: plan).documents()
         var ids: [Value] = []
         while let document = try stream.next() { ids.append(document["_id"] ?? .null) }
         return ids

@@ -146,6 +146,28 @@ def test_an_index_gives_orders_behind_lists_and_beside_arrays(twins, arrays):
     assert documents <= 12 and keys <= 36
 
 
+@pytest.mark.parametrize("directions", [(1, 1), (1, -1), (-1, -1)])
+def test_the_branches_of_an_or_are_merged_in_their_order(twins, directions):
+    people = [0, 1, 2, None, [1, 2]]
+    indexes = [[(name, 1), ("at", direction)] for name, direction in zip(("by", "to"), directions, strict=True)]
+    twins.fill(scattered(3_000, by=range(4), to=people, at=[*range(400), "late", None]), *indexes)
+    either = [{"by": 1}, {"to": 1}]
+    queries = [{"$or": either}, {"$or": either, "n": {"$mod": [3, 1]}}, {"$or": [{"by": {"$in": [0, 2]}}, {"to": 0}]}]
+    queries += [{"$or": [{"by": 1, "at": {"$lt": 90}}, {"to": 2, "n": {"$gt": 50}}, {"_id": -7}, {"by": 9}]}]
+    for query, direction in itertools.product(queries, (1, -1)):
+        found = list(twins.indexed.find(query, sort={"at": direction}, limit=5_000, batch_size=70))
+        sorted_ = list(twins.plain.find(query, sort={"at": direction}))
+        assert [each.get("at") for each in found] == [each.get("at") for each in sorted_]
+        assert by_text(found) == by_text(sorted_)
+        pages = [twins.indexed.find(query, sort={"at": direction}, skip=skip, limit=9) for skip in range(0, 90, 9)]
+        assert list(itertools.chain(*pages)) == found[:90]
+        stages = [{"$match": query}, {"$sort": {"at": direction}}, {"$skip": 4}, {"$limit": 20}]
+        assert list(twins.indexed.aggregate(stages)) == found[4:24]
+    assert twins.examined(find="indexed", filter={"$or": either}, sort={"at": -1}, limit=2)[1] <= 6 * 5
+    taken = twins.indexed.find_one_and_delete({"$or": either, "at": {"$gte": 0}}, sort={"at": -1})
+    assert taken["at"] == twins.plain.find_one({"$or": either, "at": {"$gte": 0}}, sort={"at": -1})["at"]
+
+
 def test_merged_ranges_show_the_writes_of_their_transaction(twins):
     twins.fill(({"a": number % 4, "n": number} for number in range(300)), [("a", 1), ("n", 1)])
 
@@ -197,6 +219,28 @@ def test_an_index_that_leads_to_most_documents_is_left_for_a_scan(db):
     assert twins.examined(count="indexed", query=wide) == (0, 30_000)
     assert twins.examined(count="indexed", query=narrow) == (300, 300)
     assert twins.examined(find="indexed", filter={}, sort={"a": 1}, skip=20_000, limit=5) == (20_005, 5)
+    stages = [{"$sort": {"a": 1}}, {"$skip": 20_000}, {"$limit": 5}]
+    twins.agree(lambda collection: list(collection.aggregate(stages)))
+    assert twins.examined(aggregate="indexed", pipeline=stages, cursor={}) == (20_005, 5)
+
+
+def test_explain_shows_columns_and_totals_where_they_answer(db):
+    twins = Twins(db, "single")
+    twins.fill(({"a": number % 100, "b": {"c": number % 7}, "t": [1, 2]} for number in range(30_000)), "a")
+
+    def explained(*stages):
+        command = {"aggregate": "indexed", "pipeline": stages, "cursor": {}}
+        first, *others = db.command("explain", command, verbosity="executionStats")["stages"]
+        return first["$cursor"]["executionStats"]["executionStages"], others
+
+    scan, (unwind, group) = explained({"$match": {"b.c": 3}}, {"$unwind": "$t"}, {"$group": {"_id": "$t"}})
+    assert (scan["stage"], scan["columns"], scan["docsExamined"]) == ("COLLSCAN", ["b.c", "t"], 30_000)
+    assert scan["nReturned"] == twins.plain.count_documents({"b.c": 3}) and 15_000 < scan["numDocsEstimate"] < 90_000
+    assert unwind["byColumns"] and group["nReturned"] == 2
+    counting = {"$group": {"_id": 1, "n": {"$sum": 1}}}
+    assert explained(counting)[0]["stage"] == "RECORD_STORE_COUNT"
+    scan = explained({"$match": {"a": 7}}, counting)[0]
+    assert (scan["stage"], scan["keysExamined"]) == ("COUNT_SCAN", 300) and 100 < scan["numKeysEstimate"] < 900
 
 
 def test_the_share_of_an_index_is_known_where_one_table_has_it_beside_large_documents():

@@ -33,6 +33,7 @@ final class ColumnScan {
     private var nextRow: Int?
 
     var givesBatches: Bool { plan.givesBatches }
+    var paths: [ColumnPath] { plan.paths }
 
     /// - Parameter isDrained: whether all of it is read within the run at hand.
     /// - Precondition: the view ``ReadView/isFixed``.

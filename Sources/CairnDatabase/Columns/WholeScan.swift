@@ -15,12 +15,12 @@ struct WholeScan: Sendable {
     /// An estimate.
     private let documents: Int
 
-    /// Nil for a stream that does anything else.
+    /// Nil for a selection that does anything else.
     ///
     /// - Throws: ``ReadLimit/Reached`` on the event loop, where it is plain that the scan would come to that.
-    init?(_ stream: QueryStream, of query: Query) throws {
-        guard query.documentsMax == nil || stream.readsEverything, query.collection.cappedLimits == nil,
-            case .collection(descending: false) = stream.plan.access
+    init?(_ selection: Selection, of query: Query) throws {
+        guard query.documentsMax == nil || selection.isDrained, query.collection.cappedLimits == nil,
+            case .collection(descending: false) = selection.plan.access
         else { return nil }
         let records = KeySpace.records(of: query.collection.id)
         let documents = try query.engine.estimateEntries(
@@ -33,38 +33,39 @@ struct WholeScan: Sendable {
         guard documents > query.options.documentsReadAtOnce else { return nil }
         // The groups have columns, which a read of several on one node has not: it leaves a long scan to them at once.
         guard query.joint.isEmpty else {
-            if stream.readsEverything { try Self.expect(documents: documents * max(1, stream.source.parts.count)) }
+            if selection.isDrained { try Self.expect(documents: documents * max(1, selection.source.parts.count)) }
             return nil
         }
         (cache, collection, self.documents) = (query.options.columnCache, query.collection, documents)
         layout = try cache.layout(of: collection, in: query.engine, rowsMin: 6 * query.options.documentsReadAtOnce)
     }
 
-    /// Has the stream go by columns, if it can.
+    /// Has a selection go by columns, if it can.
     ///
-    /// - Parameter stretch: the one that the stream reads; nil for all.
-    /// - Throws: what ends a run that has too few steps left for the documents that it would have to read. So a long
-    ///   scan begins where it can go on, and with all threads.
-    func prepare(_ stream: QueryStream, for consumer: ColumnPlan.Consumer, stretch: Int? = nil) throws {
-        var unread = 1.0
-        if stream.source.view.isFixed, let plan = ColumnPlan(stream.filter, for: consumer),
-            cache.use(plan.paths, in: layout)
-        {
-            if stretch == nil {
-                unread = cache.uncachedShare(of: plan.paths, collection, in: stream.source.view.engine)
-            }
-            stream.source.columns = ColumnScan(
-                plan, stretches: stretch.map { $0..<$0 + 1 } ?? layout.stretches.indices, of: layout, in: cache,
-                collection: collection, view: stream.source.view, isDrained: stream.readsEverything)
-        }
-        if stretch == nil, stream.readsEverything { try Self.expect(documents: Int(unread * Double(documents))) }
+    /// - Parameter stretch: the one that it reads; nil for all.
+    func useColumns(in selection: Selection, for consumer: ColumnPlan.Consumer, stretch: Int? = nil) {
+        let view = selection.source.view
+        guard view.isFixed, let plan = ColumnPlan(selection.filter, for: consumer), cache.use(plan.paths, in: layout)
+        else { return }
+        selection.source.columns = ColumnScan(
+            plan, stretches: stretch.map { $0..<$0 + 1 } ?? layout.stretches.indices, of: layout, in: cache,
+            collection: collection, view: view, isDrained: selection.isDrained)
+    }
+
+    /// Ends a run that has too few steps left for the documents that it would have to read. So a long scan begins where
+    /// it can go on, and with all threads.
+    func expectAll(of selection: Selection) throws {
+        guard selection.isDrained else { return }
+        let source = selection.source
+        let unread = source.columns.map { cache.uncachedShare(of: $0.paths, collection, in: source.view.engine) } ?? 1
+        try Self.expect(documents: Int(unread * Double(documents)))
     }
 
     /// See ``Planner/uncachedShare``.
-    static func uncachedShare(of query: Query, _ filter: Filter, _ pipeline: Pipeline) -> Double? {
+    static func uncachedShare(of query: Query, _ filter: Filter, for consumer: ColumnPlan.Consumer) -> Double? {
         guard query.documentsMax == nil, query.overlay == nil, query.joint.isEmpty,
             query.collection.cappedLimits == nil,
-            let plan = ColumnPlan(filter, for: .pipeline(pipeline)), plan.givesBatches
+            let plan = ColumnPlan(filter, for: consumer), plan.givesBatches
         else { return nil }
         return query.options.columnCache.uncachedShare(of: plan.paths, query.collection, in: query.engine)
     }

@@ -10,6 +10,9 @@ struct Candidate {
     /// Whether there is one document at most: nothing can be better.
     let isSingle: Bool
 
+    /// Whether the filter leaves only some of its index.
+    var isBounded: Bool { if case .index(_, let bounds, _) = plan.access { bounds.isBounded } else { true } }
+
     /// The index by which it goes; nil for a union.
     var index: IndexID? {
         if case .index(let index, _, _) = plan.access { return index.id }
@@ -25,9 +28,9 @@ struct Candidate {
     }
 
     /// A union of several ways.
-    init(_ union: Plan) {
-        plan = union
-        rank = (0, 0, 0, 0)
+    init(_ union: AccessUnion, isSorted: Bool) {
+        plan = Plan(access: .union(union), providesSort: !isSorted || union.order != nil)
+        rank = (0, 0, union.order == nil ? 0 : 1, 0)
         isSingle = false
     }
 
@@ -44,27 +47,22 @@ struct PlanCosts {
     private let isSorted: Bool
     private let limit: Int?
 
-    /// What an estimate may be off by, for each of the sources that an engine has: about a data block.
-    private static let blockEntries = 512.0
-    /// Of a candidate that is counted; as many as a data block or two have.
-    private static let countedMax = 256
     /// What comes next in an order need not match as often as what is elsewhere: so many times more may have to be read.
     private static let unevenness = 4.0
     /// Sorting a document takes about as long as looking it up.
     private static let sortedCost = 2.0
 
-    init(_ candidates: [Candidate], isSorted: Bool, limit: Int?, in view: ReadView) throws {
+    init(_ candidates: [Candidate], isSorted: Bool, limit: Int?, by statistics: Statistics) throws {
         self.isSorted = isSorted
         self.limit = limit
-        entries = try candidates.map { try view.estimateEntries(of: $0.plan.access) }
-        let near = near(candidates, slack: Self.blockEntries)
+        entries = try candidates.map { try statistics.entries(of: $0.plan.access) }
+        let near = near(candidates, slack: Statistics.blockEntries)
         guard near.count > 1 else { return }
-        var least = Self.countedMax
-        for place in near where entries[place] <= 2 * Self.blockEntries {
-            let most = min(Self.countedMax, 4 * least + 32)
-            guard let counted = try view.countEntries(of: candidates[place].plan.access, most: most) else { continue }
-            entries[place] = counted == most ? max(entries[place], Double(most)) : Double(counted)
-            least = min(least, counted)
+        var least = Statistics.countedMax
+        for place in near {
+            let most = min(Statistics.countedMax, 4 * least + 32)
+            let found = try statistics.corrected(entries[place], of: candidates[place].plan.access, most: most)
+            (entries[place], least) = (found.entries, min(least, found.counted ?? least))
         }
     }
 
@@ -93,7 +91,7 @@ extension Planner {
     ) throws -> (place: Int, entries: Double) {
         if candidates.count == 1 { return (0, 0) }
         if let single = candidates.firstIndex(where: \.isSingle) { return (single, 1) }
-        let costs = try PlanCosts(candidates, isSorted: isSorted, limit: limit, in: view)
+        let costs = try PlanCosts(candidates, isSorted: isSorted, limit: limit, by: statistics)
         let near = costs.near(candidates)
         var best = near[0]
         for place in near.dropFirst() where candidates[place].isPreferred(to: candidates[best]) { best = place }
@@ -114,7 +112,7 @@ extension Planner {
         }
         if let known = collection.planCache.entry(of: shape, among: indexes),
             let place = indexes.firstIndex(of: known.index),
-            !PlanCache.hasGrown(known, to: try view.estimateEntries(of: candidates[place].plan.access))
+            !PlanCache.hasGrown(known, to: try statistics.entries(of: candidates[place].plan.access))
         {
             return (place, shape)
         }
@@ -122,47 +120,5 @@ extension Planner {
         collection.planCache.remember(
             shape, indexes[place], among: indexes, entries: entries, filter.source, sort?.source)
         return (place, shape)
-    }
-}
-
-extension ReadView {
-    /// Stretches that are looked at to tell how large many of them are.
-    private static let sampledRanges = 16
-
-    /// About how many documents or entries a plan leads through.
-    func estimateEntries(of access: Access) throws -> Double {
-        switch access {
-        case .nothing: return 0
-        case .records(let keys): return Double(keys.count)
-        case .union(let accesses): return try accesses.reduce(0) { try $0 + estimateEntries(of: $1) }
-        case .collection, .tail: return .infinity
-        case .index(_, let bounds, _):
-            let ranges = bounds.ranges
-            let step = max(1, ranges.count / Self.sampledRanges)
-            let sampled = stride(from: 0, to: ranges.count, by: step)
-            let mode: ReadMode = limit?.mayUseDisk ?? true ? .any : .cacheOnly
-            var sum = 0
-            var count = 0
-            for place in sampled {
-                sum += try engine.estimateEntries(
-                    from: ranges[place].lower[...], to: ranges[place].upper[...], mode: mode)
-                count += 1
-            }
-            return Double(sum) * Double(ranges.count) / Double(max(count, 1))
-        }
-    }
-
-    /// How many entries a plan leads through, up to `most`; nil when that is not found by one walk.
-    fileprivate func countEntries(of access: Access, most: Int) throws -> Int? {
-        guard case .index(_, let bounds, _) = access, bounds.ranges.count <= Self.sampledRanges else { return nil }
-        var count = 0
-        for range in bounds.ranges {
-            let cursor = try self.range(lower: range.lower[...], upper: range.upper[...])
-            while try cursor.next() {
-                count += 1
-                if count == most { return most }
-            }
-        }
-        return count
     }
 }

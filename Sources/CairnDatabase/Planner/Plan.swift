@@ -14,7 +14,7 @@ enum Access: Sendable {
     case collection(descending: Bool)
     /// What came into a capped collection after the document of that sequence, in the order of insertion.
     case tail(after: UInt64)
-    /// One after the other, each document once.
+    /// Those of several access paths, each document once.
     case union(AccessUnion)
 }
 
@@ -28,11 +28,15 @@ struct AccessUnion: RandomAccessCollection, Sendable {
         let access: Access
         /// What its documents still have to satisfy; nil for nothing.
         let filter: Filter?
+        /// See ``Plan/sortedFields(by:)``.
+        var sortedFields = 0
     }
 
     let branches: [Branch]
     /// What the query asks beside the `$or`; nil for nothing.
     let rest: Filter?
+    /// The order that each branch gives, and in which they are merged; nil for one after the other.
+    var order: SortSpecification?
 
     var startIndex: Int { 0 }
     var endIndex: Int { branches.count }

@@ -7,7 +7,7 @@ import CairnStorage
 ///
 /// An `_id` that is named is looked up. Else every index counts as a candidate whose first field the filter bounds or which
 /// gives the order asked for, and so does `$or`, when each of its branches has an index. Among several candidates the one
-/// is taken that will read least, as far as the sizes of the stretches tell; see ``PlanCosts``. Among those that are about
+/// is taken that will read least, as far as the ``Statistics`` tell; see ``PlanCosts``. Among those that are about
 /// equal, rules decide: the one with the most fields pinned to values, then one with a range behind them, then one that gives
 /// the order, then the shortest. Everything is scanned where there is no candidate, or where the order of the documents
 /// does not count and the best one would look up a large share of them.
@@ -23,6 +23,8 @@ struct Planner {
     var groupCount = 1
     /// The share of the documents that a scan would have to read, beside cached columns; nil unless columns answer all.
     var uncachedShare: () -> Double? = { nil }
+
+    var statistics: Statistics { Statistics(of: collection, in: view) }
 
     func plan(
         _ filter: Filter, sort: SortSpecification?, limit: Int? = nil, hint: Value?, window: KeyWindow? = nil
@@ -56,7 +58,7 @@ struct Planner {
         }
         var candidates = try indexes(for: filter, sort)
         // Beside a condition that has an index, the branches of an `$or` seldom leave less.
-        if candidates.isEmpty || filter.isDisjunction, let union = try union(filter, sort) { candidates.append(union) }
+        if candidates.isEmpty || filter.isDisjunction { candidates += try unions(filter, sort) }
         if candidates.isEmpty {
             let scan = Plan(access: .collection(descending: false), providesSort: sort == nil)
             if sort == nil, let needs, let whole = try wholeIndex(filter, needs) {
@@ -136,8 +138,8 @@ struct Planner {
     /// Whether so few entries lie within the bounds that it is quicker to look up their documents than to look at all
     /// documents.
     private func isShort(_ index: IndexState, _ bounds: IndexBounds) -> Bool {
-        guard let entries = try? view.estimateEntries(of: .index(index, bounds, descending: false)),
-            let documents = estimatedDocuments
+        guard let entries = try? statistics.entries(of: .index(index, bounds, descending: false)),
+            let documents = statistics.documents
         else { return false }
         // A stretch that has to be looked for costs as much as an entry.
         return max(entries, Double(bounds.ranges.count)) * Self.lookupCost < documents
@@ -146,36 +148,19 @@ struct Planner {
     private func isSlowerThanScan(_ plan: Plan, _ needs: QueryNeeds) throws -> Bool {
         if case .index(let index, _, _) = plan.access, index.isClustered { return false }
         guard needs.makesDocuments(by: plan) else { return false }
-        guard var entries = try? view.estimateEntries(of: plan.access), entries > Self.comparedEntriesMin / 16,
-            let documents = estimatedDocuments
+        guard var entries = try? statistics.entries(of: plan.access), entries > Self.comparedEntriesMin / 16,
+            let documents = statistics.documents
         else { return false }
-        entries = max(entries, documents * selectivity(of: plan, entries: entries))
+        if case .index(let index, _, _) = plan.access {
+            entries = max(entries, documents * statistics.selectivity(of: entries, in: index))
+        }
         guard entries > Self.comparedEntriesMin else { return false }
         let cost = entries * Self.lookupCost
         let fetches = needs.covering(by: plan) == nil
         if fetches, cost > documents { return true }
         guard let share = uncachedShare(), cost > documents * (share + Self.cachedRowCost) else { return false }
         // Entries that cover the query are as quickly read however large the documents are.
-        return try fetches || share == 0 || !hasLargeDocuments()
-    }
-
-    /// The share of all documents that so many entries of a plan's index stand for; 0 where that is not known.
-    ///
-    /// The engine estimates by bytes, so in a table that has both it takes entries for fewer than they are, and
-    /// documents for more. The ratio of two estimates within one index is free of that.
-    private func selectivity(of plan: Plan, entries: Double) -> Double {
-        guard case .index(let index, _, _) = plan.access, !index.descriptor.isSparse, index.extractor.condition == nil,
-            index.extractor.wildcard == nil, let end = ByteOrder.successor(ofPrefix: index.prefix),
-            let all = try? view.engine.estimateEntries(from: index.prefix[...], to: end[...], mode: .cacheOnly)
-        else { return 0 }
-        return entries / max(entries, Double(all))
-    }
-
-    /// Nil while the sizes of the tables are not in memory.
-    private var estimatedDocuments: Double? {
-        let records = KeySpace.records(of: collection.id)
-        return (try? view.engine.estimateEntries(from: records.lower[...], to: records.upper[...], mode: .cacheOnly))
-            .map(Double.init)
+        return try fetches || share == 0 || !statistics.hasLargeDocuments()
     }
 
     /// An estimate of fewer entries, some data blocks, is too rough to give an index up for.
@@ -187,42 +172,52 @@ struct Planner {
     /// And a row of cached columns.
     private static let cachedRowCost = 1.0 / 16
 
-    /// A way for each branch of an `$or` that every document in the answer satisfies, when each of them has one.
-    private func union(_ filter: Filter, _ sort: SortSpecification?) throws -> Candidate? {
+    /// A way for each branch of an `$or` that every document in the answer satisfies, when each of them has one; and the
+    /// merge of ways that give the order, when each has such a one.
+    private func unions(_ filter: Filter, _ sort: SortSpecification?) throws -> [Candidate] {
         for (place, filters) in filter.disjunctions.enumerated() {
-            guard let branches = try branches(for: filters) else { continue }
-            let union = AccessUnion(branches: branches, rest: filter.rest(besideDisjunction: place))
-            return Candidate(Plan(access: .union(union), providesSort: sort == nil))
+            guard let branches = try branches(for: filters, inOrder: nil) else { continue }
+            let rest = filter.rest(besideDisjunction: place)
+            var unions = [AccessUnion(branches: branches, rest: rest)]
+            if let sort, filters.count <= UnionSources.mergedMax,
+                let sorted = try self.branches(for: filters, inOrder: sort)
+            {
+                unions.append(AccessUnion(branches: sorted, rest: rest, order: sort))
+            }
+            return unions.map { Candidate($0, isSorted: sort != nil) }
         }
-        return nil
+        return []
     }
 
-    private func branches(for filters: [Filter]) throws -> [AccessUnion.Branch]? {
+    private func branches(for filters: [Filter], inOrder sort: SortSpecification?) throws -> [AccessUnion.Branch]? {
         var branches: [AccessUnion.Branch] = []
         branches.reserveCapacity(filters.count)
         for filter in filters {
             if let access = recordAccess(filter) {
+                if sort != nil, case .records(let keys) = access, keys.count > 1 { return nil }
                 branches.append(AccessUnion.Branch(access: access, filter: filter.isIdEqualityOnly ? nil : filter))
                 continue
             }
-            let candidates = try indexes(for: filter, nil)
+            // A branch that only follows the order would read all that the query does without a union.
+            let candidates = try indexes(for: filter, sort).filter {
+                sort == nil || $0.plan.providesSort && $0.isBounded
+            }
             guard !candidates.isEmpty else { return nil }
             let plan = candidates[try cheapest(of: candidates, isSorted: false, limit: nil).place].plan
-            branches.append(AccessUnion.Branch(access: plan.access, filter: plan.isExact ? nil : filter))
+            branches.append(
+                AccessUnion.Branch(
+                    access: plan.access, filter: plan.isExact ? nil : filter, sortedFields: plan.sortedFields(by: sort))
+            )
         }
         return branches
     }
-
-    /// Documents from that size on take longer to walk over than to be made of index entries.
-    private static let largeDocumentBytes = 1_024
-    private static let sampledDocuments = 8
 
     /// All of an index that has what the query looks at, where that is less work than to scan the documents.
     private func wholeIndex(_ filter: Filter, _ needs: QueryNeeds) throws -> Plan? {
         let hasOrder = collection.hasBirths || collection.cappedLimits != nil
         guard needs.shown != nil, needs.ignoresOrder || !hasOrder else { return nil }
         // The bounds of a long filter cost more than the sample.
-        if filter.source.byteCount > Self.longFilterBytes, try !hasLargeDocuments() { return nil }
+        if filter.source.byteCount > Self.longFilterBytes, try !statistics.hasLargeDocuments() { return nil }
         var best: (plan: Plan, index: IndexState)?
         for index in collection.indexes where isUsable(index) {
             guard !index.descriptor.isSparse, index.extractor.condition == nil else { continue }
@@ -233,19 +228,7 @@ struct Planner {
             if needs.covering(by: plan) != nil { best = (plan, index) }
         }
         guard let best else { return nil }
-        return try hasLargeDocuments() ? best.plan : nil
-    }
-
-    private func hasLargeDocuments() throws -> Bool {
-        let lower = KeySpace.prefix(collection.id, .records)
-        let documents = try view.range(lower: lower[...], upper: KeySpace.prefix(collection.id, IndexID(1))[...])
-        var bytes = 0
-        var count = 0
-        while count < Self.sampledDocuments, try documents.next() {
-            bytes += documents.value.count
-            count += 1
-        }
-        return bytes > count * Self.largeDocumentBytes
+        return try statistics.hasLargeDocuments() ? best.plan : nil
     }
 
     func plan(_ index: IndexState, _ bounds: IndexBounds, _ sort: SortSpecification?) -> Plan {

@@ -1,19 +1,24 @@
 import CairnBSON
+import CairnProtocol
 import CairnQuery
 
 /// A command as `explain` sees it: what it looks for, and what it would do with that.
 struct ExplainedCommand {
     private enum Purpose {
-        case find, count, distinct, aggregate, delete
+        case find, count, delete
+        case distinct(Distinct)
+        case aggregate(AggregateBody)
         case update(UpdateStatement)
     }
 
-    let arguments: FindArguments
+    private let query: Query
+    private let arguments: FindArguments
     private let purpose: Purpose
 
     /// - Parameter command: the body of the command; of `update` and `delete` its one statement.
     /// - Throws: ``QueryError`` as the command would, and 59 for one that finds no documents.
-    init(_ name: String, _ command: Document, in collection: CollectionState, context: QueryContext) throws {
+    init(_ name: String, _ command: Document, of query: Query) throws {
+        let (collection, context) = (query.collection, query.queryContext(command["let"]?.asDocument))
         func statement(of list: String) throws -> Document {
             guard let statement = command[list]?.asArray?[0]?.asDocument ?? (command["q"] == nil ? nil : command) else {
                 throw QueryError(.failedToParse, "explain of \(name) needs a statement")
@@ -25,10 +30,16 @@ struct ExplainedCommand {
         case "find":
             arguments = try FindArguments(command)
             purpose = .find
-        case "count", "distinct":
-            arguments = try FindArguments(
-                summarizing: command, distinctKey: name == "distinct" ? command["key"]?.stringValue : nil)
-            purpose = name == "count" ? .count : .distinct
+        case "count":
+            arguments = try FindArguments(summarizing: command)
+            purpose = .count
+        case "distinct":
+            let key = try FindBody(command).requiredDistinctKey()
+            arguments = try FindArguments(summarizing: command, distinctKey: key)
+            purpose = .distinct(try Distinct(path: key, collation: arguments.collation(in: collection)))
+        case "aggregate":
+            arguments = FindArguments()
+            purpose = .aggregate(AggregateBody(command))
         case "findAndModify", "findandmodify":
             arguments = try FindArguments(command)
             arguments.limit = 1
@@ -49,83 +60,116 @@ struct ExplainedCommand {
             purpose = .delete
         default: throw QueryError(.commandNotFound, "Explain failed due to unknown command: \(name)")
         }
-        self.arguments = arguments
+        arguments.variables = command["let"]?.asDocument
+        (self.query, self.arguments) = (query, arguments)
+    }
+
+    /// Whether it is no write. Those search in the documents themselves, never in columns.
+    var isRead: Bool {
+        switch purpose {
+        case .update, .delete: false
+        case .find, .count, .distinct, .aggregate: true
+        }
     }
 
     /// Whether it counts all documents, for which their keys suffice.
-    var countsRecords: Bool {
+    private var countsRecords: Bool {
         if case .count = purpose { return arguments.meansEverything }
         return false
     }
 
-    /// The part of a pipeline that a plan has taken over.
-    init(aggregating source: QueryStream) {
-        arguments = FindArguments(filter: source.filter.source)
-        purpose = .aggregate
+    /// The plan that the command itself would make.
+    func makePlan(trial: QueryPlan.Trial? = nil) throws -> QueryPlan {
+        let plan =
+            switch purpose {
+            case .aggregate(let body): try QueryPlan(body, of: query, trial: trial)
+            case .count: try QueryPlan(arguments, for: .count, of: query, trial: trial)
+            case .distinct(let none): try QueryPlan(arguments, for: .distinct(none), of: query, trial: trial)
+            case .find, .update, .delete: try QueryPlan(arguments, of: query, trial: trial)
+            }
+        plan.isMeasured = true
+        return plan
+    }
+
+    /// What is asked of the plan's selection; of a pipeline, the part that it has taken over.
+    func arguments(in plan: QueryPlan) -> FindArguments {
+        guard case .aggregate = purpose else { return arguments }
+        return FindArguments(filter: plan.selection.filter.source, skip: plan.selection.page.skip)
     }
 
     /// Does what the command does, except to write.
-    func carryOut(_ stream: QueryStream, documentsMax: Int = .max) throws -> PlanStages.Counts {
-        var modified = 0
+    ///
+    /// - Parameter trialMax: after how many results a trial ends; nil for no trial.
+    func carryOut(_ plan: QueryPlan, trialMax: Int? = nil) throws -> PlanStages.Counts {
+        var (returned, modified) = (0, 0)
+        func drain(_ stream: any DocumentStream, _ take: (Document) throws -> Void = { _ in }) throws {
+            while returned != trialMax, let document = try stream.next() {
+                returned += 1
+                try take(document)
+            }
+        }
         switch purpose {
-        case .count: _ = try stream.count()
+        case .count where countsRecords:
+            returned = try arguments.page.count(of: Int(query.countRecords().totals.documents))
+        case .count: returned = try plan.count()
+        case .find, .delete: try drain(plan.documents())
+        case .distinct where trialMax != nil, .aggregate where trialMax != nil: try drain(plan.selection)
+        case .distinct:
+            _ = try plan.distinctValues()
+            returned = plan.selection.matched
+        case .aggregate:
+            try drain(plan.documents())
+            returned = plan.storedCount ?? plan.selection.page.count(of: plan.selection.matched)
         case .update(let statement):
-            while stream.returned < documentsMax, let document = try stream.next() {
-                var index: Int?
-                if let path = statement.update.positionalPath {
-                    index = try statement.filter.matchedArrayIndex(in: document, arrayPath: path)
+            try drain(plan.documents()) { document in
+                let index = try statement.update.positionalPath.flatMap {
+                    try statement.filter.matchedArrayIndex(in: document, arrayPath: $0)
                 }
                 if try statement.update.apply(to: document, matchedIndex: index).isModified { modified += 1 }
             }
-        case .find, .distinct, .delete, .aggregate:
-            while stream.returned < documentsMax, try stream.next() != nil {}
         }
-        var counts = PlanStages.Counts(stream)
-        counts.modified = modified
-        counts.isAtEnd = stream.returned < documentsMax
-        return counts
+        return PlanStages.Counts(plan, returned: returned, modified: modified, isAtEnd: returned != trialMax)
     }
 
     /// Documents after which a plan has been tried out, as in MongoDB.
     private static let trialResults = 101
 
     /// Begins with one of several plans, to see how it does.
-    func tryOut(
-        _ plan: Plan, view: ReadView, follow: (Plan, ReadView) throws -> QueryStream
-    ) throws -> PlanStages.Counts {
-        let stream = try follow(plan, view)
+    func tryOut(_ plan: Plan, view: ReadView) throws -> PlanStages.Counts {
+        let tried = try makePlan(trial: QueryPlan.Trial(plan: plan, view: view))
         do {
-            return try carryOut(stream, documentsMax: Self.trialResults)
+            return try carryOut(tried, trialMax: Self.trialResults)
         } catch is ReadLimit.Reached {
-            var counts = PlanStages.Counts(stream)
-            counts.isAtEnd = false
-            return counts
+            let returned = tried.selection.isDrained ? 0 : tried.selection.page.count(of: tried.selection.matched)
+            return PlanStages.Counts(tried, returned: returned, modified: 0, isAtEnd: false)
         }
     }
 
-    /// - Parameter counts: nil to show what would be done, not what was.
-    func stages(
-        of plan: Plan, for stream: QueryStream, _ counts: PlanStages.Counts?, _ options: GroupDatabaseOptions
-    ) -> Document {
-        if countsRecords {
+    /// - Parameters:
+    ///   - plan: that which `chosen` goes by, or one that was rejected for it.
+    ///   - counts: nil to show what would be done, not what was.
+    func stages(of plan: Plan, in chosen: QueryPlan, _ counts: PlanStages.Counts?) throws -> Document {
+        if countsRecords || chosen.storedCount != nil {
             var stages = PlanStages(counts: counts)
             stages.add("RECORD_STORE_COUNT", counted: counted(counts))
             return stages.document
         }
         if let express = expressStage(of: plan, counts) { return express }
-        let isCount = if case .count = purpose { true } else { false }
-        let covering = stream.needs.covering(by: plan)
+        let (selection, arguments) = (chosen.selection, arguments(in: chosen))
+        let covering = selection.needs.covering(by: plan)
         var keyUse: PlanStages.KeyUse?
-        if isCount, plan.isExact {
+        if chosen.isCounted, plan.isExact {
             keyUse = .toCount
-        } else if stream.needs.runs(by: plan) != nil {
+        } else if selection.needs.runs(by: plan) != nil {
             keyUse = .asValues
         } else if covering != nil {
             keyUse = .asDocuments
         }
-        var stages = PlanStages(plan, arguments, stream.filter, counts: counts, looksAtKeysOnly: keyUse)
+        var stages = try PlanStages(
+            plan, arguments, selection.filter, counts: counts, looksAtKeysOnly: keyUse, columns: chosen.columns,
+            statistics: Statistics(of: query.collection, in: selection.source.view))
         if let sort = arguments.sort, !sort.isEmpty, sort["$natural"] == nil, !plan.providesSort {
-            stages.addSort(sort, memoryMax: options.stageMemory.sortBytesMax)
+            stages.addSort(sort, memoryMax: query.options.stageMemory.sortBytesMax)
         }
         let returned = counts?.returned ?? 0
         switch purpose {
@@ -148,7 +192,8 @@ struct ExplainedCommand {
                 ])
         case .delete: stages.add("DELETE", returned: 0, counted: [("nWouldDelete", Value(returned))])
         case .distinct, .aggregate:
-            if covering != nil, let shown = stream.needs.shown {
+            stages.addSkip()
+            if covering != nil, keyUse != .toCount, let shown = selection.needs.shown {
                 let id: [(String, Value)] = shown.contains(.id) ? [] : [("_id", 0)]
                 let included = shown.map { path -> (String, Value) in (path.string, 1) }
                 stages.addProjection(Document(included + id), isCovered: true)
@@ -195,9 +240,14 @@ struct ExplainedCommand {
     }
 }
 
-extension FindArguments {
-    /// Asks for all documents.
-    static let everything = FindArguments(filter: Document())
-
-    init(filter: Document) { self.filter = filter }
+extension PlanStages.Counts {
+    /// With what a plan has done up to now.
+    fileprivate init(_ plan: QueryPlan, returned: Int, modified: Int, isAtEnd: Bool) {
+        let source = plan.selection.source
+        self.init(
+            keysExamined: source.keysExamined,
+            documentsExamined: source.documentsExamined + (source.columns?.documentsExamined ?? 0),
+            matched: plan.selection.matched, returned: returned, spillCount: plan.reports.first?.spillCount ?? 0,
+            modified: modified, isAtEnd: isAtEnd)
+    }
 }

@@ -26,8 +26,10 @@ struct PlanStages {
         case asValues
     }
 
-    private var arguments = FindArguments.everything
+    private var arguments = FindArguments()
     private var filter = Filter.all
+    private var columns: [ColumnPath] = []
+    private var statistics: Statistics?
     private let counts: Counts?
     private(set) var document = Document()
     /// What the outermost stage gives.
@@ -41,13 +43,16 @@ struct PlanStages {
     /// - Parameters:
     ///   - counts: nil to show what would be done, not what was.
     ///   - looksAtKeysOnly: nil when the documents are looked up.
+    ///   - columns: those that a scan goes by.
     init(
-        _ plan: Plan, _ arguments: FindArguments, _ filter: Filter, counts: Counts?, looksAtKeysOnly: KeyUse? = nil
-    ) {
+        _ plan: Plan, _ arguments: FindArguments, _ filter: Filter, counts: Counts?, looksAtKeysOnly: KeyUse? = nil,
+        columns: [ColumnPath] = [], statistics: Statistics?
+    ) throws {
+        (self.columns, self.statistics) = (columns, statistics)
         self.arguments = arguments
         self.filter = filter
         self.counts = counts
-        addAccess(plan.access, looksAtKeysOnly)
+        try addAccess(plan.access, looksAtKeysOnly)
     }
 
     /// Puts a stage around those that are there.
@@ -63,7 +68,7 @@ struct PlanStages {
         given = returned ?? taken
         var parts: [(String, Value)] = [("stage", Value(name))]
         if let filter, !filter.isEmpty { parts.append(("filter", .document(filter))) }
-        parts += statistics(works: max(taken, given))
+        parts += progress(works: max(taken, given))
         parts += fields
         if counts != nil { parts += counted }
         if !document.isEmpty { parts.append(("inputStage", .document(document))) }
@@ -71,7 +76,7 @@ struct PlanStages {
     }
 
     /// What every stage of a plan that was carried out has. The core reads no clock, so none of them has taken any time.
-    private func statistics(works: Int) -> [(String, Value)] {
+    private func progress(works: Int) -> [(String, Value)] {
         guard let counts else { return [] }
         let end = counts.isAtEnd ? 1 : 0
         return [
@@ -83,14 +88,14 @@ struct PlanStages {
 
     // MARK: - Access
 
-    private mutating func addAccess(_ access: Access, _ keyUse: KeyUse?) {
+    private mutating func addAccess(_ access: Access, _ keyUse: KeyUse?) throws {
         let matched = counts?.matched ?? 0
         let examined = counts?.documentsExamined ?? 0
         let asked = arguments.filter
         switch access {
         case .nothing: add("EOF")
-        case .tail: addScan(descending: false)
-        case .collection(let descending): addScan(descending: descending)
+        case .tail: try addScan(descending: false)
+        case .collection(let descending): try addScan(descending: descending)
         case .records(let keys) where keys.count == 1:
             let keysExamined = counts?.keysExamined ?? 0
             add(
@@ -109,8 +114,9 @@ struct PlanStages {
             addKeys("IXSCAN", scan, returned: examined)
             addFetch(asked)
         case .index(let index, let bounds, let descending):
+            let description = try Self.description(of: index, bounds) + estimate("numKeysEstimate", of: access)
             if keyUse == .toCount, let ends = bounds.ends(in: index) {
-                return addKeys("COUNT_SCAN", Self.description(of: index, bounds) + [("indexBounds", .document(ends))])
+                return addKeys("COUNT_SCAN", description + [("indexBounds", .document(ends))])
             }
             let scan: [(String, Value)] = [
                 ("direction", descending ? "backward" : "forward"),
@@ -118,7 +124,7 @@ struct PlanStages {
             ]
             let isFiltered = keyUse == .asDocuments && !bounds.isExact
             addKeys(
-                keyUse == .asValues ? "DISTINCT_SCAN" : "IXSCAN", Self.description(of: index, bounds) + scan,
+                keyUse == .asValues ? "DISTINCT_SCAN" : "IXSCAN", description + scan,
                 returned: isFiltered ? matched : nil,
                 filter: isFiltered ? asked : nil)
             if bounds.mergedFields > 0 { add("SORT_MERGE", [("sortPattern", .document(arguments.sort ?? Document()))]) }
@@ -126,24 +132,36 @@ struct PlanStages {
             if keyUse == nil || (keyUse != .toCount && examined > 0) {
                 addFetch(bounds.isExact || isFiltered ? Document() : asked)
             }
-        case .union(let accesses):
-            let inputs = accesses.map { access -> Value in
+        case .union(let union):
+            let inputs = try union.map { access -> Value in
                 let branch = Plan(access: access, providesSort: true)
-                return .document(PlanStages(branch, .everything, .all, counts: nil).document)
+                return try .document(
+                    PlanStages(branch, FindArguments(), .all, counts: nil, statistics: statistics).document)
             }
+            let order = union.order.map { [("sortPattern", Value.document($0.source))] }
             add(
-                "OR", [("inputStages", .array(BSONArray(inputs)))], returned: matched,
+                order == nil ? "OR" : "SORT_MERGE", (order ?? []) + [("inputStages", .array(BSONArray(inputs)))],
+                returned: matched,
                 counted: [("keysExamined", Value(counts?.keysExamined ?? 0)), ("docsExamined", Value(examined))],
                 filter: asked)
         }
     }
 
-    private mutating func addScan(descending: Bool) {
+    /// What the planner has taken an access path to lead through.
+    private func estimate(_ name: String, of access: Access) throws -> [(String, Value)] {
+        try statistics.map { [(name, Value(Int(try $0.closeEntries(of: access))))] } ?? []
+    }
+
+    private mutating func addScan(descending: Bool) throws {
         let examined = counts?.documentsExamined ?? 0
         given = examined
+        var fields: [(String, Value)] = [("direction", descending ? "backward" : "forward")]
+        let paths = columns.map { Value($0.names.map(\.string).joined(separator: ".")) }
+        if !paths.isEmpty { fields.append(("columns", .array(BSONArray(paths)))) }
+        fields += try estimate("numDocsEstimate", of: .collection(descending: descending))
         add(
-            "COLLSCAN", [("direction", descending ? "backward" : "forward")], returned: counts?.matched ?? 0,
-            counted: [("docsExamined", Value(examined))], filter: arguments.filter)
+            "COLLSCAN", fields,
+            returned: counts?.matched ?? 0, counted: [("docsExamined", Value(examined))], filter: arguments.filter)
     }
 
     private mutating func addFetch(_ filter: Document) {
@@ -189,11 +207,11 @@ struct PlanStages {
     /// The sort, where the plan does not give the order. With a limit it keeps no more than that many.
     mutating func addSort(_ sort: Document, memoryMax: Int) {
         var fields: [(String, Value)] = [("sortPattern", .document(sort)), ("memLimit", Value(memoryMax))]
-        if let wanted = arguments.wanted { fields.append(("limitAmount", Value(wanted))) }
+        if let wanted = arguments.page.end { fields.append(("limitAmount", Value(wanted))) }
         fields.append(("type", "simple"))
         let spills = counts?.spillCount ?? 0
         add(
-            "SORT", fields, returned: min(given, arguments.wanted ?? .max),
+            "SORT", fields, returned: min(given, arguments.page.end ?? .max),
             counted: [("usedDisk", .bool(spills > 0)), ("spills", Value(spills))])
     }
 

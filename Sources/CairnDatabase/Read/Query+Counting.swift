@@ -8,27 +8,19 @@ extension Query {
 
     func count() throws -> GroupReply {
         let arguments = try FindArguments(summarizing: request.body)
-        let n: Int
-        if arguments.meansEverything {
-            let (totals, isCounted) = try countRecords()
-            let body = CountReply(count: arguments.wantedOf(totals)).document
-            return GroupReply(body: isCounted ? Self.body(body, counted: totals) : body)
-        } else {
-            let stream = try QueryStream(
-                view: makeView(), collection: collection, arguments: arguments, context: queryContext(),
-                options: options)
-            noteUse(of: stream.plan)
-            n = try count(stream, arguments)
+        guard arguments.meansEverything else {
+            return GroupReply(CountReply(count: try preparedPlan(arguments, for: .count).count()))
         }
-        return GroupReply(CountReply(count: n))
+        let (totals, isCounted) = try countRecords()
+        let body = CountReply(count: arguments.page.count(of: Int(totals.documents))).document
+        return GroupReply(body: isCounted ? Self.body(body, counted: totals) : body)
     }
 
-    /// How many documents a stream would bring.
-    func count(_ stream: QueryStream, _ arguments: FindArguments) throws -> Int {
-        stream.isDrained = arguments.limit == 0
-        guard let scan = try WholeScan(stream, of: self) else { return try stream.count() }
-        try scan.prepare(stream, for: .count)
-        return try sharedCount(stream, arguments, scan) ?? stream.count()
+    private func preparedPlan(_ arguments: FindArguments, for consumer: ColumnPlan.Consumer) throws -> QueryPlan {
+        let plan = try QueryPlan(arguments, for: consumer, of: self)
+        noteUse(of: plan.selection.plan)
+        try plan.prepare()
+        return plan
     }
 
     /// How much the group has of the collection, if that was noted with each change.
@@ -85,19 +77,11 @@ extension Query {
     }
 
     func distinct() throws -> GroupReply {
-        guard let key = try FindBody(request.body).distinctKey else {
-            throw QueryError(.typeMismatch, "distinct needs a key, which is a string")
-        }
+        let key = try FindBody(request.body).requiredDistinctKey()
         let arguments = try FindArguments(summarizing: request.body, distinctKey: key)
-        var values = try Distinct(path: key, collation: arguments.collation(in: collection))
-        let stream = try QueryStream(
-            view: makeView(), collection: collection, arguments: arguments, context: queryContext(), options: options)
-        noteUse(of: stream.plan)
-        stream.isDrained = true
-        try WholeScan(stream, of: self)?.prepare(stream, for: .distinct(values))
-        while let batch = try stream.nextBatch() { try values.add(batch) }
-        while let document = try stream.next() { try values.add(document) }
-        return GroupReply(DistinctReply(values: values.values))
+        let none = try Distinct(path: key, collation: arguments.collation(in: collection))
+        return GroupReply(
+            DistinctReply(values: try preparedPlan(arguments, for: .distinct(none)).distinctValues().values))
     }
 
     // MARK: - statistics, validate

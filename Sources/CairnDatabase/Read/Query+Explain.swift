@@ -25,56 +25,43 @@ extension Query {
         if verbosity == .allPlansExecution, documentsMax != nil { throw ReadLimit.Reached() }
         let name = first.name.string
         let given = first.value.asDocument ?? command
-        if name == "aggregate" { return GroupReply(body: try explainAggregate(given, verbosity)) }
-        let variables = given["let"]?.asDocument
-        let explained = try ExplainedCommand(name, given, in: collection, context: queryContext(variables))
-        let stream = try QueryStream(
-            view: makeView(), collection: collection, arguments: explained.arguments, context: queryContext(variables),
-            options: options)
-        var counts: PlanStages.Counts?
-        if verbosity != .queryPlanner {
-            counts =
-                try explained.countsRecords
-                ? PlanStages.Counts(returned: explained.arguments.wantedOf(countRecords().totals))
-                : explained.carryOut(stream)
-        }
-        let body = try explanation(explained, stream, counts, verbosity) { plan, view throws in
-            try QueryStream(
-                view: view, collection: collection, arguments: explained.arguments, context: queryContext(variables),
-                options: options, following: plan)
-        }
-        return GroupReply(body: body)
+        let explained = try ExplainedCommand(name, given, of: self)
+        let plan = try explained.makePlan()
+        if explained.isRead { try plan.prepare() }
+        let counts = verbosity == .queryPlanner ? nil : try explained.carryOut(plan)
+        let body = try explanation(explained, plan, counts, verbosity)
+        return GroupReply(body: name == "aggregate" ? Self.pipeline(of: plan, behind: body, counts) : body)
     }
 
-    /// - Parameter follow: makes the same query with another plan.
     private func explanation(
-        _ explained: ExplainedCommand, _ stream: QueryStream, _ counts: PlanStages.Counts?,
-        _ verbosity: ExplainVerbosity, follow: (Plan, ReadView) throws -> QueryStream
+        _ explained: ExplainedCommand, _ query: QueryPlan, _ counts: PlanStages.Counts?, _ verbosity: ExplainVerbosity
     ) throws -> Document {
-        func stages(_ plan: Plan, _ counts: PlanStages.Counts? = nil) -> Document {
-            explained.stages(of: plan, for: stream, counts, options)
+        let choice = query.selection.choice
+        func stages(_ plan: Plan, _ counts: PlanStages.Counts? = nil) throws -> Document {
+            try explained.stages(of: plan, in: query, counts)
         }
+        let (winning, rejected) = try (stages(choice.winner), choice.rejected.map { try Value.document(stages($0)) })
         var body = DocumentBuilder()
         body.append("explainVersion", "1")
         body.appendDocument("queryPlanner") { planner in
             planner.append("namespace", collection.descriptor.namespace)
-            planner.append("parsedQuery", explained.arguments.filter)
+            planner.append("parsedQuery", explained.arguments(in: query).filter)
             planner.append("indexFilterSet", false)
             planner.append("maxIndexedOrSolutionsReached", false)
             planner.append("maxIndexedAndSolutionsReached", false)
             planner.append("maxScansToExplodeReached", false)
-            planner.append("winningPlan", stages(stream.plan))
-            planner.append("rejectedPlans", BSONArray(stream.choice.rejected.map { .document(stages($0)) }))
+            planner.append("winningPlan", winning)
+            planner.append("rejectedPlans", BSONArray(rejected))
         }
         guard let counts else { return body.finish() }
         var trials: [Value] = []
-        if verbosity == .allPlansExecution, !stream.choice.rejected.isEmpty {
-            for plan in [stream.plan] + stream.choice.rejected {
-                let counts = try explained.tryOut(plan, view: trialView(), follow: follow)
-                trials.append(.document(Self.execution(counts, stages(plan, counts))))
+        if verbosity == .allPlansExecution, !choice.rejected.isEmpty {
+            for plan in [choice.winner] + choice.rejected {
+                let counts = try explained.tryOut(plan, view: trialView())
+                trials.append(.document(Self.execution(counts, try stages(plan, counts))))
             }
         }
-        let executed = Self.execution(counts, stages(stream.plan, counts))
+        let executed = Self.execution(counts, try stages(choice.winner, counts))
         body.appendDocument("executionStats") { statistics in
             statistics.append("executionSuccess", true)
             statistics.append(elementsOf: executed)
@@ -105,27 +92,14 @@ extension Query {
 
     /// A pipeline that a plan takes over as a whole is told of as a `find` is; of any other the first stage, `$cursor`, is the
     /// plan, and the others follow.
-    private func explainAggregate(_ given: Document, _ verbosity: ExplainVerbosity) throws -> Document {
-        let (source, pipeline) = try aggregateSource(given)
-        let explained = ExplainedCommand(aggregating: source)
-        var counts: PlanStages.Counts?
-        var stages = pipeline.source
-        if verbosity != .queryPlanner {
-            let stream = AggregateStream(
-                source: source, pipeline: pipeline, joined: joinedCollections, isMeasured: true)
-            while try stream.next() != nil {}
-            counts = PlanStages.Counts(source)
-            stages = stream.reports.map(Self.described)
-        }
-        let cursor = try explanation(explained, source, counts, verbosity) { plan, view in
-            QueryStream(
-                view: view, collection: collection, needs: source.needs, choice: PlanChoice(winner: plan),
-                options: options)
-        }
-        if stages.isEmpty { return cursor }
-        var first: Document = ["$cursor": .document(cursor.removing("explainVersion"))]
-        if let counts { first = Self.counted(first, returned: counts.returned) }
-        return ["explainVersion": "1", "stages": .array(BSONArray(([first] + stages).map { .document($0) }))]
+    private static func pipeline(of plan: QueryPlan, behind cursor: Document, _ counts: PlanStages.Counts?) -> Document
+    {
+        guard let pipeline = plan.pipeline else { return cursor }
+        let first: Document = ["$cursor": .document(cursor.removing("explainVersion"))]
+        let stages =
+            counts.map { [counted(first, returned: $0.returned)] + plan.reports.map(described) }
+            ?? [first] + pipeline.source
+        return ["explainVersion": "1", "stages": .array(BSONArray(stages.map { .document($0) }))]
     }
 
     private static func described(_ report: StageReport) -> Document {
@@ -134,21 +108,10 @@ extension Query {
             stage.append("usedDisk", .bool(spills > 0))
             stage.append("spills", Value(spills))
         }
-        return counted(stage, returned: report.returned)
+        return report.returned.map { counted(stage, returned: $0) } ?? stage.appending("byColumns", true)
     }
 
     private static func counted(_ stage: Document, returned: Int) -> Document {
         stage.appending("nReturned", Value(returned)).appending("executionTimeMillisEstimate", 0)
-    }
-}
-
-extension PlanStages.Counts {
-    /// What a stream has done up to now.
-    init(_ stream: QueryStream) {
-        keysExamined = stream.source.keysExamined
-        documentsExamined = stream.source.documentsExamined
-        matched = stream.matched
-        returned = stream.returned
-        spillCount = stream.spillCount
     }
 }

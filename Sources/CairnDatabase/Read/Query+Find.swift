@@ -7,17 +7,11 @@ extension Query {
     func find() throws -> QueryResult {
         let arguments = try FindArguments(request.body)
         if let place = ReadBody(request.body).tail { return .reply(try tail(arguments, place)) }
-        let view = makeView()
-        let stream = try QueryStream(
-            view: view, collection: collection, arguments: arguments,
-            context: queryContext(arguments.variables), options: options, parts: parts(seenAs: view))
-        noteUse(of: stream.plan)
-        if arguments.batchSize != 0, let scan = try WholeScan(stream, of: self) {
-            try scan.prepare(stream, for: stream.consumer)
-            stream.sortedElsewhere = try sharedSort(of: stream, arguments, scan)
-        }
+        let plan = try QueryPlan(arguments, of: self)
+        noteUse(of: plan.selection.plan)
+        if arguments.batchSize != 0 { try plan.prepare() }
         return try firstBatch(
-            of: stream, batchSize: arguments.batchSize, isSingleBatch: arguments.singleBatch,
+            of: plan.documents(), batchSize: arguments.batchSize, isSingleBatch: arguments.singleBatch,
             isRanked: arguments.isRanked,
             // A merge is sent keys beside documents.
             documentBytesMax: Pipeline.answerBytesMax + (arguments.keepsDocuments ? options.indexEntryBytesMax : 0))

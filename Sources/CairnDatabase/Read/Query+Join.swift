@@ -47,8 +47,8 @@ struct JoinedCollections: Sendable {
 
     /// Gives the next documents of an answer that may be large.
     private func answerPiece(of collection: CollectionState, _ request: ForeignRequest, hasLimit: Bool) throws {
-        let stream: AggregateStream
-        if let open = request.source as? AggregateStream {
+        let stream: any DocumentStream
+        if let open = request.source as? any DocumentStream {
             stream = open
             if !hasLimit { stream.liftLimit() }
         } else {
@@ -85,7 +85,7 @@ struct JoinedCollections: Sendable {
 
     private func makeStream(
         of collection: CollectionState, _ request: ForeignRequest, _ pipeline: [Document], hasLimit: Bool
-    ) throws -> AggregateStream {
+    ) throws -> any DocumentStream {
         var query = query
         (query.collection, query.joined) = (collection, [:])
         if !hasLimit { query.documentsMax = nil }
@@ -93,7 +93,7 @@ struct JoinedCollections: Sendable {
             stages: pipeline, variables: request.variables, collation: request.collation,
             allowsDiskUse: ReadBody(query.request.body).allowsDiskUse)
         query.request.body = body.document
-        return try query.aggregateStream(mayBegin: true)
+        return try query.aggregatePlan(mayBegin: true).documents()
     }
 }
 

@@ -22,8 +22,7 @@ extension Query {
                         + "RecordId(\(position))")
             }
         }
-        var context = queryContext(arguments.variables)
-        context.collation = arguments.collation(in: collection)
+        let context = queryContext(of: arguments)
         let filter = arguments.filter.isEmpty ? .all : try Filter(parsing: arguments.filter, context: context)
         let projection = try arguments.projection.flatMap {
             $0.isEmpty ? nil : try Projection(parsing: $0, context: context)
@@ -41,19 +40,12 @@ extension Query {
                 skipped += 1
                 continue
             }
-            let document = try project(source.document, projection, filter)
+            let document = try projection?.apply(source.document, matchedBy: filter) ?? source.document
             documents.append(document.compacted())
             bytes += document.byteCount
         }
         return GroupReply(
             TailReply(position: position, skipped: skipped, count: state.count, next: state.next), documents: documents)
-    }
-
-    private func project(_ document: Document, _ projection: Projection?, _ filter: Filter) throws -> Document {
-        guard let projection else { return document }
-        var index: Int?
-        if let path = projection.positionalPath { index = try filter.matchedArrayIndex(in: document, arrayPath: path) }
-        return try projection.apply(document, matchedIndex: index)
     }
 
     /// Compares the order of a capped collection with its documents: how many lack a place, and how many places are no

@@ -78,7 +78,7 @@ struct Query: Sendable {
     /// The version that the query sees.
     var seen: Version { version ?? engine.lastVersion }
 
-    func queryContext(_ variables: Document? = nil) -> QueryContext {
+    func queryContext(_ variables: Document?) -> QueryContext {
         var made = QueryContext(
             nowMilliseconds: Int64(clamping: context.nowMilliseconds),
             variables: variables.map { $0.map { ($0.name.string, $0.value) } } ?? [],

@@ -25,7 +25,6 @@ final class RecordSource {
     /// Through the records themselves.
     private var cursor: RangeCursor?
     private var scanFilter: ScanFilter?
-    private(set) var branch: RecordSource?
     /// The next records that an index or their keys lead to.
     private var ahead = RecordsAhead()
     /// How many of them were looked for at once last.
@@ -42,7 +41,7 @@ final class RecordSource {
         case cursor
         case ahead
         case own([UInt8])
-        /// Where one of several groups has it.
+        /// Where one of several groups or branches has it.
         case merged(RecordSource)
     }
 
@@ -53,7 +52,7 @@ final class RecordSource {
         case index(IndexWalk)
         case collection(descending: Bool)
         case tail(after: UInt64)
-        case union(AccessUnion)
+        case union(UnionSources)
         case merged(MergedSources)
     }
 
@@ -82,7 +81,13 @@ final class RecordSource {
             switch access {
             case .nothing: .nothing
             // Each branch is merged for itself.
-            case .union(let union): .union(union)
+            case .union(let union):
+                .union(
+                    UnionSources(union) {
+                        RecordSource(
+                            view: view, collection: collection, access: $0.access, parts: parts,
+                            sortedFields: $0.sortedFields)
+                    })
             case _ where !parts.isEmpty:
                 .merged(
                     MergedSources(parts, access: access, covering: covering, runs: runs, sortedFields: sortedFields))
@@ -123,7 +128,7 @@ final class RecordSource {
         case .tail: rankOfRecord(descending: false)
         case .records: Self.rank(of: order(of: entry), descending: false)
         case .index(let walk): Self.rank(of: order(of: entry), descending: walk.isDescending)
-        case .union: [24, 16, 8, 0].map { UInt8(truncatingIfNeeded: position >> $0) } + (branch?.rank ?? [])
+        case .union(let sources): sources.rank
         case .merged: if case .merged(let source) = keyPlace { source.rank } else { [] }
         }
     }
@@ -139,7 +144,16 @@ final class RecordSource {
     }
 
     /// What it keeps in memory beyond a cursor.
-    var heldBytes: Int { if case .index(let walk) = way { walk.merge?.heldBytes ?? 0 } else { 0 } }
+    var heldBytes: Int {
+        switch way {
+        case .index(let walk): walk.merge?.heldBytes ?? 0
+        case .union(let sources): sources.heldBytes
+        default: 0
+        }
+    }
+
+    /// Of a union, the source that has led to ``document``.
+    var branch: RecordSource? { if case .union(let sources) = way { sources.current?.source } else { nil } }
 
     /// No key begins with another, so their complements are in the reverse order.
     private static func rank(of key: ArraySlice<UInt8>, descending: Bool) -> [UInt8] {
@@ -173,8 +187,8 @@ final class RecordSource {
             guard collection.cappedLimits == nil else { return try nextInOrder(descending, after: nil) }
             return try nextScanned(cursor ?? openRecords(descending)) { Document(trusted: $0.value) }
         case .tail(let sequence): return try nextInOrder(false, after: sequence)
-        case .union(let union): return try nextInUnion(union)
-        case .merged(let sources): return try nextMerged(sources)
+        case .union(let sources): return take(try sources.next(), (sources.keysExamined, sources.documentsExamined))
+        case .merged(let sources): return take(try sources.next(), (sources.keysExamined, sources.documentsExamined))
         }
     }
 
@@ -191,7 +205,7 @@ final class RecordSource {
             return try nextScanned(cursor ?? openRecords(descending)) { try filter.match(at: $0) }
         }
         // The branch that a document was found by holds already.
-        if filter != nil, case .union(let union) = way { filter = union.rest }
+        if filter != nil, case .union(let sources) = way { filter = sources.union.rest }
         while try next() {
             if try filter?.matches(document) ?? true { return true }
         }
@@ -220,10 +234,9 @@ final class RecordSource {
         (stretch, keyPlace, self.columns) = (columns.rest, .cursor, nil)
     }
 
-    private func nextMerged(_ sources: MergedSources) throws -> Bool {
-        let source = try sources.next()
-        keysExamined = sources.keysExamined
-        documentsExamined = sources.documentsExamined
+    /// Moves to the document of one of several sources; false for none.
+    private func take(_ source: RecordSource?, _ examined: (keys: Int, documents: Int)) -> Bool {
+        (keysExamined, documentsExamined) = examined
         guard let source else { return false }
         keyPlace = .merged(source)
         document = source.document
@@ -249,7 +262,7 @@ final class RecordSource {
         view.limit?.lift()
         openCursor?.allowDisk()
         if case .index(let walk) = way { walk.allowDisk() }
-        branch?.liftLimit()
+        if case .union(let sources) = way { sources.liftLimit() }
         if case .merged(let sources) = way { sources.liftLimit() }
     }
 
@@ -555,29 +568,6 @@ final class RecordSource {
             keys += 1
             try limit?.count()
             try way.take(entryAt: cursor, into: &taken, keysExamined: keys)
-        }
-    }
-
-    private func nextInUnion(_ union: AccessUnion) throws -> Bool {
-        while true {
-            guard let branch else {
-                guard position < union.count else { return false }
-                self.branch = RecordSource(view: view, collection: collection, access: union[position], parts: parts)
-                position += 1
-                continue
-            }
-            let before = (branch.keysExamined, branch.documentsExamined)
-            let found = try branch.next(matching: union.branches[position - 1].filter)
-            keysExamined += branch.keysExamined - before.0
-            documentsExamined += branch.documentsExamined - before.1
-            guard found else {
-                self.branch = nil
-                continue
-            }
-            guard seen.insert(branch.key).inserted else { continue }
-            keyPlace = .own(branch.key)
-            document = branch.document
-            return true
         }
     }
 }

@@ -133,6 +133,15 @@ public struct Pipeline: Sendable {
         remains = .of(steps, parsedFrom: steps.reduce(0) { $0 + $1.source.byteCount })
     }
 
+    /// The stages of a `find` that has to sort.
+    package init(sorting order: SortSpecification, skip: Int, limit: Int?, context: QueryContext) {
+        let kept = limit.map { min($0, 1 << 40) + min(skip, 1 << 40) }
+        var steps = [Step(source: ["$sort": .document(order.source)], stage: .sort(order, limit: kept))]
+        if skip > 0 { steps.append(Step(source: ["$skip": .int64(Int64(skip))], stage: .skip(skip))) }
+        if let limit { steps.append(Step(source: ["$limit": .int64(Int64(limit))], stage: .limit(limit))) }
+        self.init(steps: steps, context: context)
+    }
+
     /// The stages as documents that parse to this pipeline, without its ``output``.
     public var source: [Document] { steps.map(\.source) }
 
@@ -250,6 +259,12 @@ public struct Pipeline: Sendable {
     }
 
     // MARK: What a planner can use
+
+    /// The count of a `$skip` that it begins with, and the stages behind that.
+    package var leadingSkip: (count: Int, behind: Pipeline)? {
+        guard case .skip(let count)? = steps.first?.stage else { return nil }
+        return (min(count, 1 << 40), Pipeline(steps: Array(steps.dropFirst()), context: context))
+    }
 
     /// The beginning of a pipeline that a query plan can take over.
     public struct Leading: Sendable {

@@ -283,6 +283,7 @@ public final class PipelineExecutor {
         guard let group = runners.lazy.compactMap({ $0.runner as? GroupRunner }).first else {
             preconditionFailure("no plan gives batches to this pipeline")
         }
+        for stage in measured.prefix(while: { $0.runner !== group }) { stage.isByColumns = true }
         if let unwinding = batch.unwinding { return try unwinding.forEachBatch(of: batch, group.take) }
         guard let paths = batch.weighted else { return try group.take(batch) }
         let classes = try batch.classes(by: paths)

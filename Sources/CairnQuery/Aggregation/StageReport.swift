@@ -4,8 +4,8 @@ import CairnBSON
 public struct StageReport: Sendable {
     /// The stage as it was given.
     public let source: Document
-    /// How many documents it gave.
-    public let returned: Int
+    /// How many documents it gave; nil where batches of columns stood for them.
+    public let returned: Int?
     /// How often it went to the disk; nil for a stage that never does.
     public let spillCount: Int?
 }
@@ -13,8 +13,9 @@ public struct StageReport: Sendable {
 /// Counts what a stage gives.
 final class MeasuredRunner: StageRunner {
     private let source: Document
-    private let runner: StageRunner
+    let runner: StageRunner
     private var returned = 0
+    var isByColumns = false
 
     init(_ runner: StageRunner, source: Document) {
         self.runner = runner
@@ -27,5 +28,7 @@ final class MeasuredRunner: StageRunner {
         return polled
     }
 
-    var report: StageReport { StageReport(source: source, returned: returned, spillCount: runner.spillCount) }
+    var report: StageReport {
+        StageReport(source: source, returned: isByColumns ? nil : returned, spillCount: runner.spillCount)
+    }
 }

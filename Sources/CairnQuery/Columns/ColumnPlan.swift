@@ -8,8 +8,6 @@ package struct ColumnPlan {
         case documents
         case count
         case distinct(Distinct)
-        /// A sort that keeps so many.
-        case topK(SortSpecification, Int)
         /// Of a scan without a filter.
         case sample(RowSample)
         case pipeline(Pipeline)
@@ -39,13 +37,12 @@ package struct ColumnPlan {
         case .documents: break
         case .count: givesBatches = true
         case .distinct(let distinct): givesBatches = distinct.columns.map { need($0.paths) } ?? false
-        case .topK(let order, let count):
-            if let made = TopKThreshold(order, count: count), need(made.paths.paths) { threshold = made }
         case .sample(let drawn): sample = drawn
         case .pipeline(let pipeline):
             switch pipeline.steps.first?.stage {
             case .group(let group)?: givesBatches = GroupColumns(group).map { need($0.paths) } ?? false
-            case .sort(let order, let limit?)?: plan(for: .topK(order, limit))
+            case .sort(let order, let limit?)?:
+                if let made = TopKThreshold(order, count: limit), need(made.paths.paths) { threshold = made }
             default:
                 unwinding = ColumnUnwinding(pipeline.steps).flatMap { need($0.paths) ? $0 : nil }
                 if unwinding == nil {
