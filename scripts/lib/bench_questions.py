@@ -4,6 +4,7 @@
 import argparse
 import contextlib
 import dataclasses
+import functools
 import itertools
 import json
 import os
@@ -184,6 +185,35 @@ def print_rows(rows: Sequence[Row]) -> None:
     print_table(table, words=1)
 
 
+def peak_mebibytes(pids: Sequence[int]) -> int:
+    """Of the largest process."""
+    statuses = (pathlib.Path(f"/proc/{pid}/status").read_text() for pid in pids)
+    return max(int(status.split("VmHWM:")[1].split()[0]) for status in statuses) >> 10
+
+
+def print_scaling(datasets: Sequence[Dataset], cluster: Cairn, only: str) -> None:
+    """What a document costs at ten times the size, over what it costs at the usual one."""
+    table = [["question", "first ms", "repeated ms", "x10 first ms", "x10 repeated ms", "first", "repeated"]]
+    costs: list[tuple[float, float]] = []
+    with MongoClient[Document]([f"127.0.0.1:{cluster.port + node}" for node in range(3)]) as cairn:
+        for dataset in datasets:
+            print(f"loading {dataset.name} ...", file=sys.stderr)
+            load(cairn.small, dataset, 1, placement="single")
+            load(cairn.large, dataset, 10, placement="single")
+            cluster.flush()
+            settled_bytes_written(cluster.pids)
+            for question in (each for each in dataset.questions if re.search(only, each.name)):
+                asks = [functools.partial(question.ask, database) for database in (cairn.small, cairn.large)]
+                small, large = (Timing(timed(ask)[0], turn(ask)) for ask in asks)
+                costs.append((large.first / small.first / 10, large.repeated / small.repeated / 10))
+                figures = [small.first, small.repeated, large.first, large.repeated, *costs[-1]]
+                table.append([question.name, *(f"{figure:,.2f}" for figure in figures)])
+                print(*table[-1], f"{peak_mebibytes(cluster.pids)} MiB", sep="; ", file=sys.stderr)
+    table.append(["highest", *[""] * 4, *(f"{max(column):.2f}" for column in zip(*costs, strict=True))])
+    print_table(table, words=1)
+    print(f"a node took {peak_mebibytes(cluster.pids)} MiB at most")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/bench questions")
     parser.add_argument("root", type=pathlib.Path, help=argparse.SUPPRESS)
@@ -191,6 +221,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3, help="turns of each system at each question")
     parser.add_argument("--only", default="", help="a regular expression for the names of the questions")
     parser.add_argument("--held-out", action="store_true", help="the questions that the engine was not tuned to")
+    parser.add_argument("--scaling", action="store_true", help="Cairn alone: ten times the size beside the usual one")
     given = parser.parse_args()
     datasets = [
         dataset
@@ -202,9 +233,12 @@ def main() -> None:
     rows: list[Row] = []
     with bench_folder(given.root) as folder, contextlib.ExitStack() as started:
         cluster, peer = Cairn(given.root, folder), ReplicaSet(folder)
-        for system in (cluster, peer):
+        for system in [cluster] if given.scaling else [cluster, peer]:
             started.callback(system.stop)
             system.start()
+        if given.scaling:
+            print(f"{machine()}; ratios are the time for a document at ten times the size over that at the usual one")
+            return print_scaling(datasets, cluster, given.only)
         print(f"{machine()}; times are medians of repetitions, and ratios are MongoDB's time over Cairn's")
         for scale in [1] if given.quick else [1, 10]:
             found = [row for dataset in datasets for row in ask_all(dataset, scale, cluster, peer, given)]
