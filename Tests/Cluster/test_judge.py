@@ -45,6 +45,6 @@ def test_answers_are_those_of_mongodb(db, mongodb, placement):
         if len(wrong) >= DIFFERENCES_MAX:
             break
     assert not wrong, "\n\n".join(wrong)
-    print(f"{CASES} cases from seed {first} on have no wrong value")
+    print(f"{CASES} cases from seed {first} on have no wrong value, nor {judge.hints} plans that hints have forced")
     print(*(f"{count:6} {reason}" for reason, count in excused.most_common()), sep="\n")
     print(*(f"{count:6} code {ours} for {theirs}" for (ours, theirs), count in codes.most_common()), sep="\n")

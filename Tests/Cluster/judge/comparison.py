@@ -12,6 +12,7 @@ from pymongo.errors import OperationFailure
 from . import undefined
 
 CODEC = CodecOptions(datetime_conversion=DatetimeConversion.DATETIME_MS, unicode_decode_error_handler="replace")
+NO_PLAN = 291
 
 
 @dataclasses.dataclass(frozen=True)
@@ -44,6 +45,14 @@ def named(indexes):
     return [{**index, "name": f"i{number}"} for number, index in enumerate(indexes)]
 
 
+def hinted(case, hint):
+    if "update" in case.command:
+        command = {**case.command, "updates": [{**each, "hint": hint} for each in case.command["updates"]]}
+    else:
+        command = {**case.command, "hint": hint}
+    return dataclasses.replace(case, command=command)
+
+
 class Server:
     """The collection `c` of a database."""
 
@@ -51,6 +60,7 @@ class Server:
         self.database = database.with_options(CODEC)
         self.database.c.insert_one({})
         self.documents, self.indexes = None, []
+        self.built = []
 
     def prepare(self, case):
         collection = self.database.c
@@ -64,6 +74,7 @@ class Server:
             for index in named(case.indexes):
                 with contextlib.suppress(OperationFailure):
                     self.database.command("createIndexes", "c", indexes=[index])
+            self.built = [index for index in collection.list_indexes() if index["name"] != "_id_"]
         if case.documents:
             collection.insert_many(case.documents)
         self.documents, self.indexes = case.documents, case.indexes
@@ -123,6 +134,7 @@ class Difference:
     case: Case
     ours: object
     theirs: object
+    hint: object = None
 
     @property
     def kind(self):
@@ -130,12 +142,13 @@ class Difference:
         return isinstance(self.ours, Failure), isinstance(self.theirs, Failure)
 
     def __str__(self):
-        return f"{self.case}\n// Cairn:   {self.ours}\n// MongoDB: {self.theirs}"
+        return f"{self.case}\n// hint: {self.hint}\n// Cairn:   {self.ours}\n// MongoDB: {self.theirs}"
 
 
 class Judge:
     def __init__(self, cairn, mongodb):
         self.servers = Server(cairn), Server(mongodb)
+        self.hints = 0
 
     def difference(self, case, with_events=False):
         ours, theirs = (server.answer(case, with_events) for server in self.servers)
@@ -144,7 +157,25 @@ class Judge:
         if case.indexes and not self.agree(case, ours, theirs):
             # Where an index changes MongoDB's answer, that without it is the right one.
             theirs = self.servers[1].answer(dataclasses.replace(case, indexes=[]), with_events)
-        return None if self.agree(case, ours, theirs) else Difference(case, ours, theirs)
+        if not self.agree(case, ours, theirs):
+            return Difference(case, ours, theirs)
+        return None if with_events or "hint" in case.command else self.difference_under_hints(case, theirs)
+
+    def difference_under_hints(self, case, right):
+        """Every plan that a hint can force has to give the right answer too."""
+        cairn, mongodb = self.servers
+        for index in [{"name": {"$natural": 1}}, {"name": {"$natural": -1}}, {"name": "_id_"}, *cairn.built]:
+            forced = hinted(case, index["name"])
+            ours, theirs = cairn.answer(forced, False), right
+            if "$**" in index.get("key", ()) and isinstance(ours, Failure) and ours.code == NO_PLAN:
+                continue
+            if index.keys() & {"sparse", "partialFilterExpression"} and not self.agree(case, ours, theirs):
+                # Such a hint means the documents of that index.
+                theirs = mongodb.answer(forced, False)
+            self.hints += 1
+            if not self.agree(case, ours, theirs):
+                return Difference(case, ours, theirs, index["name"])
+        return None
 
     @staticmethod
     def agree(case, ours, theirs):
