@@ -233,12 +233,13 @@ def main() -> None:
     rows: list[Row] = []
     with bench_folder(given.root) as folder, contextlib.ExitStack() as started:
         cluster, peer = Cairn(given.root, folder), ReplicaSet(folder)
-        for system in [cluster] if given.scaling else [cluster, peer]:
-            started.callback(system.stop)
-            system.start()
+        started.callback(cluster.stop)
+        cluster.start()
         if given.scaling:
             print(f"{machine()}; ratios are the time for a document at ten times the size over that at the usual one")
             return print_scaling(datasets, cluster, given.only)
+        started.callback(peer.stop)
+        peer.start()
         print(f"{machine()}; times are medians of repetitions, and ratios are MongoDB's time over Cairn's")
         for scale in [1] if given.quick else [1, 10]:
             found = [row for dataset in datasets for row in ask_all(dataset, scale, cluster, peer, given)]
