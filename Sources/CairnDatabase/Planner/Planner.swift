@@ -172,8 +172,8 @@ struct Planner {
     /// And a row of cached columns.
     private static let cachedRowCost = 1.0 / 16
 
-    /// A way for each branch of an `$or` that every document in the answer satisfies, when each of them has one; and the
-    /// merge of ways that give the order, when each has such a one.
+    /// A way for each branch of an `$or` that every document in the answer satisfies, when each of them has one; and
+    /// the merge of ways that give the order, when each has such a one.
     private func unions(_ filter: Filter, _ sort: SortSpecification?) throws -> [Candidate] {
         for (place, filters) in filter.disjunctions.enumerated() {
             guard let branches = try branches(for: filters, inOrder: nil) else { continue }

@@ -2,8 +2,8 @@ import CairnBSON
 import CairnQuery
 import CairnStorage
 
-/// A ``WholeScan`` by several threads: each takes stretches of the records. What comes of these parts is put together in
-/// their order, as that of several groups is.
+/// A ``WholeScan`` by several threads: each takes stretches of the records. What comes of these parts is put together
+/// in their order, as that of several groups is.
 struct ParallelScan: Sendable {
     /// What a stage may hold of one part. Several parts are under way, and one that needs more leaves too much.
     private static let heldBytesMax = 8 << 20
