@@ -245,14 +245,14 @@ def test_explain_shows_columns_and_totals_where_they_answer(db):
 
 def test_the_share_of_an_index_is_known_where_one_table_has_it_beside_large_documents():
     chance = random.Random(1)
-    # Other tests' documents in the same tables would bias the estimate of how many there are.
     with running(Cluster(1)) as cluster:
-        client = cluster.client()
-        twins = Twins(client.shares, "spread")
-        twins.fill(({"a": n % 100, "b": n % 7, "text": chance.randbytes(400)} for n in range(40_000)), "a")
-        client.admin.command("fsync")
-        assert twins.examined(count="indexed", query={"a": {"$gte": 10}, "b": 3}) == (0, 40_000)
-        assert twins.examined(count="indexed", query={"a": {"$lt": 5}, "b": 3}) == (2_000, 2_000)
+        db = cluster.client().shares
+        twins = Twins(db, "single")
+        twins.fill(({"a": n % 100, "b": n % 7, "text": chance.randbytes(400)} for n in range(8_000)), "a")
+        # Unlike `fsync`, it returns when the tables are written.
+        db.command("compact", "indexed")
+        assert twins.examined(count="indexed", query={"a": {"$gte": 10}, "b": 3}) == (0, 8_000)
+        assert twins.examined(count="indexed", query={"a": {"$lt": 5}, "b": 3}) == (400, 400)
 
 
 @pytest.mark.parametrize("count", [3, 1_500])

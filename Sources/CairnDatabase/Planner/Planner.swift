@@ -148,8 +148,7 @@ struct Planner {
     private func isSlowerThanScan(_ plan: Plan, _ needs: QueryNeeds) throws -> Bool {
         if case .index(let index, _, _) = plan.access, index.isClustered { return false }
         guard needs.makesDocuments(by: plan) else { return false }
-        guard var entries = try? statistics.entries(of: plan.access), entries > Self.comparedEntriesMin / 16,
-            let documents = statistics.documents
+        guard var entries = try? statistics.entries(of: plan.access), entries > 0, let documents = statistics.documents
         else { return false }
         if case .index(let index, _, _) = plan.access {
             entries = max(entries, documents * statistics.selectivity(of: entries, in: index))

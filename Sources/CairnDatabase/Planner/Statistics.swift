@@ -22,8 +22,13 @@ struct Statistics {
 
     init(of collection: CollectionState, in view: ReadView) { (self.collection, self.view) = (collection.id, view) }
 
-    /// Nil while the sizes of the tables are not in memory.
-    var documents: Double? { try? entries(in: KeySpace.records(of: collection), mode: .cacheOnly) }
+    /// The stored count, else an estimate; nil while neither is in memory.
+    var documents: Double? {
+        if let totals = try? CollectionTotals.of(collection, in: view, era: CollectionTotals.era(in: view)) {
+            return Double(totals.documents)
+        }
+        return try? entries(in: KeySpace.records(of: collection), mode: .cacheOnly)
+    }
 
     /// About how many documents or entries an access path leads through.
     ///
@@ -67,8 +72,8 @@ struct Statistics {
 
     /// The share of all documents that so many entries of an index stand for; 0 where that is not known.
     ///
-    /// The engine estimates by bytes, so in a table that has both it takes entries for fewer than they are, and
-    /// documents for more. The ratio of two estimates within one index is free of that.
+    /// The engine estimates by bytes, so in a table that has documents too it takes entries for fewer than they are.
+    /// The ratio of two estimates within one index is free of that.
     func selectivity(of count: Double, in index: IndexState) -> Double {
         guard !index.descriptor.isSparse, index.extractor.condition == nil, index.extractor.wildcard == nil,
             let end = ByteOrder.successor(ofPrefix: index.prefix),
