@@ -61,6 +61,8 @@ let package = Package(
         .systemLibrary(name: "CZstd", pkgConfig: "libzstd", providers: [.apt(["libzstd-dev"])]),
         .systemLibrary(name: "CPCRE2", pkgConfig: "libpcre2-8", providers: [.apt(["libpcre2-dev"])]),
         .systemLibrary(name: "CDecimal", providers: [.apt(["libintelrdfpmath-dev"])]),
+        .systemLibrary(name: "CStemmer", providers: [.apt(["libstemmer-dev"])]),
+        .target(name: "CS2", linkerSettings: [.linkedLibrary("s2")]),
         .systemLibrary(name: "CMalloc"),
         .systemLibrary(name: "CDirectIO"),
         .target(name: "CCRC32C"),
@@ -116,7 +118,7 @@ let package = Package(
         .target(
             name: "CairnQuery",
             dependencies: [
-                "COpenSSL", "CPCRE2", "CStepCount", "CairnBSON",
+                "COpenSSL", "CPCRE2", "CS2", "CStemmer", "CStepCount", "CairnBSON",
                 .product(name: "Algorithms", package: "swift-algorithms"),
             ], swiftSettings: swiftSettings,
             // Collations are those of the ICU that comes with the toolchain.
@@ -138,6 +140,7 @@ let package = Package(
             dependencies: [
                 "CairnBSON", "CairnBase", "CairnDefects", "CairnFiles", "CairnProtocol", "CairnQuery", "CairnStorage",
                 .product(name: "Algorithms", package: "swift-algorithms"),
+                .product(name: "HeapModule", package: "swift-collections"),
             ],
             swiftSettings: swiftSettings),
         .target(
@@ -358,7 +361,8 @@ let package = Package(
             ],
             swiftSettings: suiteSettings),
     ],
-    swiftLanguageModes: [.v6]
+    swiftLanguageModes: [.v6],
+    cxxLanguageStandard: .cxx17
 )
 
 // libFuzzer brings the `main` of this one, so it links only as `scripts/test fuzz` builds it.

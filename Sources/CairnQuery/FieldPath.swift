@@ -168,10 +168,21 @@ public struct FieldPath: Sendable, Hashable, Comparable, CustomStringConvertible
     /// - Parameter withArrays: whether an array at the end stands for itself too, as in a filter.
     func allValues(in document: Document, withArrays: Bool = false) -> [Value] {
         var values: [Value] = []
-        func take(_ value: Value) {
+        forEachLeaf(in: document) { value in
             if case .array(let array) = value { values += array }
             if withArrays || value.type != .array { values.append(value) }
         }
+        return values
+    }
+
+    /// As ``allValues(in:withArrays:)``, but an array at the end is one value.
+    func leaves(in document: Document) -> [Value] {
+        var values: [Value] = []
+        forEachLeaf(in: document) { values.append($0) }
+        return values
+    }
+
+    private func forEachLeaf(in document: Document, _ take: (Value) -> Void) {
         func visit(_ document: Document, _ start: Int) {
             guard var value = document[components[start].name] else { return }
             var index = start + 1
@@ -188,6 +199,5 @@ public struct FieldPath: Sendable, Hashable, Comparable, CustomStringConvertible
             }
         }
         visit(document, 0)
-        return values
     }
 }

@@ -14,6 +14,10 @@ public struct QueryContext: Sendable {
     public var keepsEmptyTimestamps = false
     /// The key patterns of the collection's indexes; see ``SortSpecification/breakingTies(as:)``.
     public var indexKeys: [Document] = []
+    /// The collection's, by whose fields and language `$text` goes.
+    package var textIndex: TextIndex?
+    /// What documents carry for `$meta`.
+    package var measure: Measure?
     /// Whether the collection keeps the order of insertion, in which sorts then leave equal documents.
     public var hasBirths = false
     /// The command's `let`, already evaluated.

@@ -14,7 +14,7 @@ public struct SortSpecification: Sendable {
     let parts: [Part]
     /// The direction of `{$natural: 1}` or `-1`, the order in which documents are stored, when that was asked for.
     public let natural: Int?
-    private let keys: IndexKeyExtractor
+    private let keys: OrderedIndex
     /// How strings are compared; nil for by their bytes.
     public let collation: Collation?
 
@@ -23,8 +23,16 @@ public struct SortSpecification: Sendable {
     /// Whether such documents are told apart by their ranks (``RankedDocument``), and not by their `_id`s.
     public var ranksTies = false
 
+    /// Gives a document its ``Measure``, where it comes without.
+    var measuring: (@Sendable (Document) throws(QueryError) -> Document)?
+
     /// - Throws: code 15974 and its neighbours for what is no sort order.
     public init(parsing document: Document, collation: Collation? = nil) throws(QueryError) {
+        try self.init(parsing: document, collation: collation, measure: nil)
+    }
+
+    /// - Parameter measure: what the documents have for `$meta`.
+    package init(parsing document: Document, collation: Collation?, measure: Measure?) throws(QueryError) {
         source = document
         self.collation = collation
         var parts: [Part] = []
@@ -32,7 +40,8 @@ public struct SortSpecification: Sendable {
             let name = element.name.string
             switch element.value {
             case .document(let inner) where inner.contains("$meta"):
-                throw QueryError(.badValue, "$meta sort is not supported: there is no text index")
+                parts.append(Part(path: try Self.path(ofMeta: inner, measure), isDescending: true))
+                continue
             case let value where name == "$natural" && value != 1 && value != -1:
                 throw QueryError(.badValue, "$natural sort cannot be set to a value other than -1 or 1.")
             case let value where !value.isNumber:
@@ -47,7 +56,7 @@ public struct SortSpecification: Sendable {
             if name == "$natural" && document.count == 1 {
                 natural = Int(direction)
                 self.parts = []
-                keys = IndexKeyExtractor(paths: [])
+                keys = OrderedIndex(paths: [])
                 return
             }
             if name == "$natural" { throw QueryError(.badValue, "$natural sort cannot be combined with other keys") }
@@ -56,12 +65,38 @@ public struct SortSpecification: Sendable {
         }
         self.parts = parts
         natural = nil
-        keys = IndexKeyExtractor(paths: parts.map(\.path))
+        keys = OrderedIndex(paths: parts.map(\.path))
+    }
+
+    private static func path(ofMeta operand: Document, _ available: Measure?) throws(QueryError) -> FieldPath {
+        guard operand.count == 1, let name = operand["$meta"] else {
+            throw QueryError(.failedToParse, "Cannot have additional keys in a $meta sort specification")
+        }
+        let kind = try Metadata(parsing: name)
+        guard kind == .textScore || kind == .geoNearDistance else {
+            throw QueryError(ErrorCode(31138), "Illegal $meta sort: \(brief: operand)")
+        }
+        return try kind.path(in: available)
+    }
+
+    /// The order of `$near`.
+    package static let byDistance = SortSpecification(ascending: Measure.path)
+
+    package var needsMeasure: Bool { parts.contains { $0.path == Measure.path } }
+
+    /// Whether it goes by the ``Measure`` in that direction, and by nothing else.
+    package func isByMeasure(descending: Bool) -> Bool {
+        parts.count == 1 && needsMeasure && parts[0].isDescending == descending
     }
 
     private init() {
         (source, parts, natural, collation, ranksTies) = (Document(), [], nil, nil, true)
-        keys = IndexKeyExtractor(paths: [])
+        keys = OrderedIndex(paths: [])
+    }
+
+    private init(ascending path: FieldPath) {
+        (source, parts, natural, collation) = ([path.string: 1], [Part(path: path, isDescending: false)], nil, nil)
+        keys = OrderedIndex(paths: [path])
     }
 
     /// The order of the ranks alone, for a stage that makes its own keys.
@@ -77,6 +112,7 @@ public struct SortSpecification: Sendable {
     ///
     /// - Throws: code 2 when two fields of the order lie in different arrays of the document.
     public func keyValues(of document: Document) throws(QueryError) -> [Value] {
+        let document = try measuring?(document) ?? document
         var values: [Value] = []
         values.reserveCapacity(parts.count)
         if document.byteCount > 4 << 10 {
@@ -98,7 +134,7 @@ public struct SortSpecification: Sendable {
     private func leastKey(of document: Document) throws(QueryError) -> [Value] {
         var candidates: [[Value]]
         do {
-            candidates = try keys.keys(of: document)
+            candidates = try keys.extract(from: document).keys
         } catch {
             guard error.code == .cannotIndexParallelArrays else { throw error }
             throw QueryError(.badValue, "cannot sort with keys that are parallel arrays")
@@ -141,7 +177,7 @@ public struct SortSpecification: Sendable {
     public func breakingTies(as indexKeys: @autoclosure () -> [Document], byRank: Bool = false) -> SortSpecification {
         var order = self
         order.ranksTies = byRank
-        guard let first = parts.first, first.isDescending else { return order }
+        guard let first = parts.first, first.isDescending, first.path != Measure.path else { return order }
         order.tiesDescend = indexKeys().contains { key in
             key.contains(first.path.string) || key.first?.name.utf8.last == UInt8(ascii: "*")
         }

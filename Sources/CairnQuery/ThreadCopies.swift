@@ -11,7 +11,7 @@ extension Filter {
     ///
     /// - Parameter context: the one that it was parsed in.
     package func forPartOfScan(context: QueryContext) throws(QueryError) -> Filter {
-        guard !isAlwaysTrue, source.byteCount <= copiedBytesMax else { return self }
+        guard !isAlwaysTrue, search == nil, source.byteCount <= copiedBytesMax else { return self }
         return try Filter(parsing: source.unshared, context: context)
     }
 }

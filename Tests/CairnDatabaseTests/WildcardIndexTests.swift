@@ -115,7 +115,8 @@ import Testing
     @Test func whatCannotBeAWildcardIndexIsRefused() throws {
         for (key, projection, code) in Self.refused {
             let error = #expect(throws: QueryError.self) {
-                try IndexKeyExtractor(pattern: key, wildcardProjection: projection)
+                try IndexKeyExtractor(
+                    pattern: key, options: projection.map { ["wildcardProjection": .document($0)] } ?? [:])
             }
             #expect(error?.code.rawValue == code, "\(key)")
         }

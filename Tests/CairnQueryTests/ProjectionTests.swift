@@ -150,7 +150,7 @@ import Testing
     }
 
     @Test(arguments: [
-        ("{}", 67), ("{'a': 0}", 67), ("{'a': 'text'}", 238), ("{'a': 'foo'}", 67), ("{'a..b': 1}", 67),
+        ("{}", 67), ("{'a': 0}", 67), ("{'a': 'text', 'b': '2d'}", 67), ("{'a': 'foo'}", 67), ("{'a..b': 1}", 67),
         ("{'': 1}", 67),
     ])
     func patternsThatAreNoneAreRefused(pattern: String, expected: Int32) {

@@ -57,7 +57,9 @@ struct SupportedOperationsTests {
             ("Update operators", "updates", "Pipelines as updates are supported as well.", update),
             (
                 "Projection operators of find", "projections",
-                "`$positional` stands for `array.$`. `$meta` has `recordId` and `sortKey`.", projection
+                "`$positional` stands for `array.$`. `$meta` has `recordId`, `sortKey`, `textScore`,\n"
+                    + "`geoNearDistance` and `geoNearPoint`.",
+                projection
             ),
         ]
         var text = ""
@@ -152,7 +154,8 @@ struct SupportedOperationsTests {
     }
 
     private static func expression(_ name: String) -> Support {
-        judge(unknown: { $0.code == .invalidPipelineOperator }) { (operand) throws(QueryError) in
+        judge(name == "$meta" ? ["textScore"] : operands, unknown: { $0.code == .invalidPipelineOperator }) {
+            (operand) throws(QueryError) in
             _ = try Expression(parsing: .document(Document([(name, operand)])))
         }
     }
@@ -177,7 +180,7 @@ struct SupportedOperationsTests {
             .contains(name)
         return judge(unknown: { $0.message.hasPrefix("unknown") }) { (operand) throws(QueryError) in
             let condition = Document([(name, operand)])
-            _ = try Filter(parsing: isTop ? condition : ["f": .document(condition)])
+            _ = try Filter(query: isTop ? condition : ["f": .document(condition)], context: QueryContext())
         }
     }
 

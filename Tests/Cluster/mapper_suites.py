@@ -41,8 +41,7 @@ def test_suite_of(package, tmp_path):
     fixtures = FIXTURES / package.split("==")[0]
     if fixtures.exists():
         shutil.copytree(fixtures, suite.folder, dirs_exist_ok=True)
-    plugins = ",".join(path.stem for path in fixtures.glob("*.py"))
     alone = ["unshare", "--net", *(["--map-root-user"] if os.geteuid() else [])]
     check(suite.run(
-        tests, {"CAIRN_DIR": str(tmp_path / "cluster"), "CAIRN_BASE_PORT": "27017", "PYTEST_PLUGINS": plugins},
+        tests, {"CAIRN_DIR": str(tmp_path / "cluster"), "CAIRN_BASE_PORT": "27017"},
         within=[*alone, "sh", "-c", WITH_CLUSTER, ROOT / "scripts/cluster"], seconds=3600))

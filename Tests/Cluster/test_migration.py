@@ -38,8 +38,8 @@ def comparable(db):
 def test_all_that_cannot_come_along_is_listed_at_once_and_nothing_is_copied(mongodb, cairn, tmp_path):
     shell, db = Shell(tmp_path), mongodb.as_replica_set().client.shop
     db.posts.insert_one({"_id": 1, "body": "granite", "at": [1, 2]})
-    db.posts.create_index([("body", "text")])
-    db.posts.create_index([("at", "2dsphere")], name="it's near")
+    db.posts.create_index([("body", "text")], unique=True)
+    db.posts.create_index([("at", "2dsphere")], name="it's near", expireAfterSeconds=5)
     db.posts.create_index("body")
     db.create_collection("readings", timeseries={"timeField": "at"})
     function = {"$function": {"body": "function() { return 1 }", "args": [], "lang": "js"}}
@@ -73,7 +73,7 @@ def test_all_that_cannot_come_along_is_listed_at_once_and_nothing_is_copied(mong
     cairn.owner.shop.posts.drop()
     assert "switch now" in shell.run(*words, *skips, "--verify")
     # An obstacle that comes later stops it too.
-    db.posts.create_index([("at", "2d")])
+    db.posts.create_index([("at", "2d")], expireAfterSeconds=5)
     assert "shop.posts/at_2d" in shell.run(*words, *skips, status=1)
     wrong = mongodb.uri().replace(PASSWORD, "wrong")
     assert "cannot log in" in shell.run("migrate", "--from", wrong, cairn.address_for("owner"), status=1)

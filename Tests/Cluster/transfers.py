@@ -79,6 +79,10 @@ def fill_with_variety(db):
     db.people.create_index("age", partialFilterExpression={"age": {"$gt": 10}})
     db.people.create_index([("$**", 1)], wildcardProjection={"tags": 1})
     db.people.create_index("seen", expireAfterSeconds=3600)
+    db.huts.insert_many({"_id": n, "about": f"Hütte {n}", "at": [n, 46], "plan": [n * 100, 0]} for n in range(9))
+    db.huts.create_index([("_id", 1), ("about", "text")], weights={"about": 2}, default_language="german")
+    db.huts.create_index([("at", "2dsphere"), ("about", -1)])
+    db.huts.create_index([("plan", "2d")], min=0, max=1000)
     # Most of them would not pass it.
     db.command("collMod", "people", validator={"age": {"$lt": 100}}, validationLevel="strict", validationAction="error")
     db.create_collection("recent", capped=True, size=1 << 20, max=50)

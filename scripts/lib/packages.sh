@@ -4,6 +4,7 @@
 # purpose are installed. Where it may not install them it prints the one command that does, and fails.
 install_packages() {
     local wanted=(libintelrdfpmath-dev libpcre2-dev libsnappy-dev libssl-dev libzstd-dev zlib1g-dev) missing=() package
+    wanted+=(libs2-dev libstemmer-dev)
     case $1 in
     test) wanted+=(python3 python3-venv faketime gcc iproute2 openssl) ;;
     package) wanted+=(binutils dpkg-dev patchelf) ;;
@@ -16,6 +17,7 @@ install_packages() {
         ;;
     demo | bench-failover | bench-questions) wanted+=(python3 python3-venv) ;;
     compare) wanted+=(python3 etcd-server nghttp2-client postgresql) ;;
+    bench-search) wanted+=(python3 python3-venv wordnet-base) ;;
     bench-replication) wanted+=(python3 etcd-server nghttp2-client) ;;
     bench-documents) wanted+=(python3 python3-venv postgresql) ;;
     bench-transactions) wanted+=(python3 postgresql etcd-server nghttp2-client) ;;

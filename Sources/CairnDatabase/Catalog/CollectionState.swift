@@ -41,6 +41,11 @@ final class IndexState: Sendable {
     var isOnID: Bool { id == .records || id == .ids }
     var isReady: Bool { flags.contains(.ready) }
     var isMultikey: Bool { !flags.isDisjoint(with: .anyMultikey) }
+    /// Whether a hint names it.
+    func isMeant(by hint: Value) -> Bool {
+        hint.asString.map { $0 == descriptor.name } ?? (hint == .document(descriptor.key))
+    }
+
     /// Those in which a document may have several values.
     var arrayFields: [Int] { isMultikey ? paths.indices.filter(flags.hasArrays) : [] }
     var collation: Collation? { extractor.collation }
@@ -60,7 +65,7 @@ final class IndexState: Sendable {
         // With bytes of its own: it may outlive this version of the collection's descriptor.
         var extractor = try IndexKeyExtractor(
             pattern: descriptor.key.compacted(), isSparse: descriptor.isSparse,
-            wildcardProjection: descriptor.wildcardProjection,
+            options: descriptor.options.compacted(),
             collation: collation)
         extractor.condition = descriptor.partialFilter.map { StoredFilter($0.compacted(), collation: collation) }
         if let mistake = extractor.condition?.knownMistake { throw mistake }
@@ -109,6 +114,7 @@ final class CollectionState: Sendable {
     /// Begins anew with each descriptor.
     let planCache: PlanCache
     let indexKeys: [Document]
+    private let textIndex: TextIndex?
     /// True while statements that write have to wait for the rebuild of a unique index.
     let awaitsRebuild: Bool
 
@@ -140,6 +146,7 @@ final class CollectionState: Sendable {
             return try IndexState(index, of: descriptor.id, flags: flags, readySince: since, use: old?.use)
         }
         awaitsRebuild = indexes.contains(where: \.holdsUpWrites)
+        textIndex = indexes.lazy.compactMap { $0.extractor.kind as? TextIndex }.first
         idIndex =
             descriptor.layout != .bySlot
             ? try IndexState(
@@ -158,10 +165,24 @@ final class CollectionState: Sendable {
         cappedLimits = collection.cappedLimits
         idUse = collection.idUse
         planCache = collection.planCache
-        indexKeys = collection.indexKeys
+        (indexKeys, textIndex) = (collection.indexKeys, collection.textIndex)
         self.indexes = indexes
         awaitsRebuild = indexes.contains(where: \.holdsUpWrites)
         self.owned = owned ?? collection.owned
+    }
+
+    /// Tells a query what it has to know of the collection before it is parsed.
+    func describe(in context: inout QueryContext) {
+        (context.indexKeys, context.hasBirths, context.textIndex) = (indexKeys, hasBirths, textIndex)
+    }
+
+    /// Parses the filter by which a command finds its documents here.
+    func filter(_ document: Document, _ context: QueryContext) throws(QueryError) -> Filter {
+        guard !document.isEmpty else { return .all }
+        guard let textIndex else { return try Filter(query: document, context: context) }
+        var context = context
+        context.textIndex = textIndex
+        return try Filter(query: document, context: context)
     }
 
     /// Whether a write may not add a value that the index has. A copy takes the duplicates that its original had before

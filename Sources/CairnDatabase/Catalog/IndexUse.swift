@@ -33,6 +33,7 @@ extension Access {
         case .records: collection.idUse.note(now: now)
         // A plan for several groups has the index as one of them knows it.
         case .index(let index, _, _): (collection.index(index.id) ?? index).use.note(now: now)
+        case .search(let search): (collection.index(search.index.id) ?? search.index).use.note(now: now)
         case .union(let accesses): for access in accesses { access.noteUse(of: collection, now: now) }
         }
     }

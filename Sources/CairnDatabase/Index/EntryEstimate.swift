@@ -31,9 +31,9 @@ struct EntryEstimate {
     }
 
     private mutating func add(_ index: IndexState, _ document: Document) {
-        let bytes = index.collation == nil ? Self.copiedBytes : Self.collatedBytes
+        let bytes = index.collation == nil ? index.extractor.traits.bytesOfEntry : Self.collatedBytes
         var (most, all) = (0, 0)
-        for path in index.paths {
+        for path in index.extractor.sourcePaths {
             var field = self
             field.visit(.document(document), path.components[...], bytesOfEntry: bytes)
             let cost = left - field.left

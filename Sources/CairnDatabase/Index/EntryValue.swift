@@ -64,10 +64,12 @@ enum EntryValue {
         for number in fields.indices {
             var form = Form.untold
             if let position = fields[number].position {
-                if number != index.extractor.hashedField { form = Form(of: fields[number].value, in: index.collation) }
+                if index.extractor.holdsValue(inField: number) {
+                    form = Form(of: fields[number].value, in: index.collation)
+                }
                 isInOrder = isInOrder && position >= last
                 last = position
-            } else if number != index.extractor.hashedField, index.paths[number].components.count == 1 {
+            } else if index.extractor.holdsValue(inField: number), index.paths[number].components.count == 1 {
                 // Where a longer path ends before its time, what is there instead is not known.
                 form = .missing
             }
@@ -84,7 +86,7 @@ enum EntryValue {
     /// - Parameter record: the key of the document's record. One without a birth may be changed by a leader of an
     ///   older level, which would leave a value as it is when the key stays.
     static func make(_ index: IndexState, spreading document: Document, record: [UInt8]) -> [UInt8] {
-        guard index.extractor.wildcard == nil, KeySpace.birth(ofRecord: record[...]) != nil else { return [] }
+        guard index.extractor.traits.hasEveryDocument, KeySpace.birth(ofRecord: record[...]) != nil else { return [] }
         let first = index.paths[0].components.reduce(Value?.some(.document(document))) { $0?.asDocument?[$1.name] }
         return first?.asArray?.isEmpty == true ? [Form.emptyArray.rawValue] : []
     }

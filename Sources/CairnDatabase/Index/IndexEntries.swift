@@ -30,24 +30,33 @@ extension IndexState {
             let value = tells ? EntryValue.make(self, id: document["_id"] ?? .null, fields: fields) : []
             entries.append(IndexEntry(key: key, value: value))
             return key.count - record.count > StoredValue.bytesMax ? .multikey : []
-        case .spread(let extracted, let arrays):
-            var byteCount = 0
-            var keys = try extracted.map { fields in
-                let key = try key(record: record, bytesMax: bytesMax) { append(fields, to: &$0) }
-                // Each repeats the other fields, so a document of a megabyte could ask for gigabytes.
-                byteCount += key.count
-                guard byteCount <= ProposalPayload.batchBytesMax else { throw entriesTooLarge }
-                return key
-            }
-            keys.sort { ByteOrder.compare($0, $1[...]) < 0 }
+        case .spread(let keys, let arrays):
             let value = EntryValue.make(self, spreading: document, record: record)
-            var last: [UInt8]?
-            for key in keys where key != last {
-                entries.append(IndexEntry(key: key, value: value))
-                last = key
-            }
-            return keys.contains { $0.count > StoredValue.bytesMax } ? .multikey : .arrays(in: arrays)
+            return try append(keys.lazy.map { ($0, value) }, arrays, record: record, bytesMax: bytesMax, to: &entries)
+        case .annotated(let given, let arrays):
+            return try append(given, arrays, record: record, bytesMax: bytesMax, to: &entries)
         }
+    }
+
+    private func append(
+        _ given: some Sequence<(key: [Value], value: [UInt8])>, _ arrays: UInt32, record: [UInt8], bytesMax: Int,
+        to entries: inout [IndexEntry]
+    ) throws -> IndexFlags {
+        var byteCount = 0
+        var made = try given.map { fields, value in
+            let key = try key(record: record, bytesMax: bytesMax) { append(fields, to: &$0) }
+            // Each repeats the other fields, so a document of a megabyte could ask for gigabytes.
+            byteCount += key.count
+            guard byteCount <= ProposalPayload.batchBytesMax else { throw entriesTooLarge }
+            return IndexEntry(key: key, value: value)
+        }
+        made.sort { ByteOrder.compare($0.key, $1.key[...]) < 0 }
+        var last: [UInt8]?
+        for entry in made where entry.key != last {
+            entries.append(entry)
+            last = entry.key
+        }
+        return made.contains { $0.key.count > StoredValue.bytesMax } ? .multikey : .arrays(in: arrays)
     }
 
     /// What ``appendEntries(of:record:bytesMax:to:)`` appends and returns.

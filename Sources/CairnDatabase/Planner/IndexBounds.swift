@@ -42,8 +42,10 @@ struct IndexBounds {
 
     /// Works out what `filter` says about the fields of `index`, from the first on.
     ///
-    /// - Parameter rangesMax: how many combinations of points are enumerated.
-    init(_ index: IndexState, _ filter: Filter, rangesMax: Int = Self.rangesMax) {
+    /// - Parameters:
+    ///   - rangesMax: how many combinations of points are enumerated.
+    ///   - fieldsMax: how many fields may be bounded.
+    init(_ index: IndexState, _ filter: Filter, rangesMax: Int = Self.rangesMax, fieldsMax: Int = .max) {
         paths = index.paths
         fields = [[ValueInterval]](repeating: [.everything], count: index.descending.count)
         let wildcard = index.extractor.wildcard
@@ -51,21 +53,25 @@ struct IndexBounds {
         var boundRoots: Set<BSONString> = []
         var excluding: [FieldPath] = []
         var isEmpty = false
-        for field in 0..<(wildcard?.place ?? index.paths.count) {
-            let path = index.paths[field]
+        for field in 0..<min(fields.count, fieldsMax) {
+            let (path, content) = (index.paths[field], index.extractor.fields[field].content)
             // Entries of one array's elements do not combine: a second field of the same array must not narrow the scan.
             let hasArrays = index.flags.hasArrays(inField: field)
             if hasArrays, boundRoots.contains(path.head) { break }
             // What `$ne` leaves of a first field is mostly all, and no reason to go by the index.
             let excludes = field > 0 && !hasArrays && index.collation == nil && filter.hasFewNegations
             if excludes { excluding.append(path) }
-            guard
-                let bounds = filter.bounds(
-                    on: path, multikey: hasArrays, collation: index.collation,
-                    listedMax: field == 0 ? Self.listedMax : rangesMax, excludes: excludes),
-                bounds.intervals != [.everything]
-            else { break }
-            let isHashed = index.extractor.hashedField == field
+            let found: PathBounds? =
+                switch content {
+                case .value, .hash:
+                    filter.bounds(
+                        on: path, multikey: hasArrays, collation: index.collation,
+                        listedMax: field == 0 ? Self.listedMax : rangesMax, excludes: excludes)
+                case .cell(let grid): filter.bounds(on: path, in: grid, hasShapes: hasArrays)
+                case .path, .term: nil
+                }
+            guard let bounds = found, bounds.intervals != [.everything] else { break }
+            let isHashed = content == .hash
             // Hashes are in no order: only points are found among them.
             if isHashed, !bounds.isPoints, !bounds.intervals.isEmpty { break }
             if hasArrays { boundRoots.insert(path.head) }
@@ -102,7 +108,7 @@ struct IndexBounds {
         }
         let bounded = index.paths.prefix(pointFields + (hasRange ? 1 : 0))
         isExact =
-            wildcard == nil && index.collation == nil && index.extractor.hashedField == nil
+            index.extractor.holdsValuesOnly && index.collation == nil
             && filter.isDecided(
                 byKeysAt: bounded, arrays: index.arrayFields.map { index.paths[$0] }, excluding: excluding)
         if !hasRange, !isEmpty {

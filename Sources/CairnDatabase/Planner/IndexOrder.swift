@@ -18,6 +18,7 @@ struct IndexOrder {
             isReversed = index.descending[place + 1] != sort.fields[0].isDescending
             return
         }
+        guard index.extractor.traits.hasEveryDocument else { return nil }
         var wanted: [(field: Int, isReversed: Bool)] = []
         for (path, isDescending) in sort.fields {
             // An array is sorted by its least element, which need not be the one that the bounds find.
@@ -29,7 +30,7 @@ struct IndexOrder {
         guard let first = wanted.first else { return }
         let following = (first.field..<index.paths.count).filter { !bounds.isConstant($0) }
         guard first.field <= bounds.pointFields, following.starts(with: wanted.map(\.field)),
-            wanted.allSatisfy({ $0.isReversed == first.isReversed && $0.field != index.extractor.hashedField })
+            wanted.allSatisfy({ $0.isReversed == first.isReversed && index.extractor.holdsValue(inField: $0.field) })
         else { return nil }
         isReversed = first.isReversed
         if (0..<first.field).allSatisfy(bounds.isConstant) { return }

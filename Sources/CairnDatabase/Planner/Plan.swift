@@ -2,7 +2,7 @@ import CairnBSON
 import CairnQuery
 
 /// How the documents that may match are found. The whole filter is asked again about each of them, except for a
-/// ``union(_:)``.
+/// ``union(_:)`` and a ``search(_:)``.
 enum Access: Sendable {
     /// Nothing can match.
     case nothing
@@ -16,6 +16,8 @@ enum Access: Sendable {
     case tail(after: UInt64)
     /// Those of several access paths, each document once.
     case union(AccessUnion)
+    /// Those that an index of words or places finds.
+    case search(any IndexSearch)
 }
 
 /// The ways to the documents that an `$or` means, one for each of its branches.
@@ -60,8 +62,11 @@ struct Plan {
 
     /// Whether the access leads to no document that does not match.
     var isExact: Bool {
-        if case .index(_, let bounds, _) = access { return bounds.isExact }
-        return false
+        switch access {
+        case .index(_, let bounds, _): bounds.isExact
+        case .search(let search): search.residual == nil
+        default: false
+        }
     }
 }
 

@@ -5,6 +5,8 @@ import CairnStorage
 
 /// Chooses how to find documents.
 ///
+/// A `$text` or `$near` is left to ``SearchPlanner``.
+///
 /// An `_id` that is named is looked up. Else every index counts as a candidate whose first field the filter bounds or which
 /// gives the order asked for, and so does `$or`, when each of its branches has an index. Among several candidates the one
 /// is taken that will read least, as far as the ``Statistics`` tell; see ``PlanCosts``. Among those that are about
@@ -48,6 +50,11 @@ struct Planner {
         }
         // Every way below goes through all conditions.
         if filter.source.byteCount > Self.longFilterBytes { try WorkMeter.pass(parsing: filter.source.byteCount) }
+        if filter.search != nil,
+            let plan = try SearchPlanner(planner: self).plan(filter, sort: sort, limit: limit, hint: hint)
+        {
+            return PlanChoice(winner: plan)
+        }
         if let hint { return PlanChoice(winner: try hinted(filter, sort, hint, window)) }
         if let access = recordAccess(filter) {
             // One document is in every order.
@@ -197,6 +204,11 @@ struct Planner {
                 branches.append(AccessUnion.Branch(access: access, filter: filter.isIdEqualityOnly ? nil : filter))
                 continue
             }
+            if filter.requiredSearch != nil {
+                guard sort == nil, let search = try SearchPlanner(planner: self).search(filter) else { return nil }
+                branches.append(AccessUnion.Branch(access: .search(search), filter: search.residual))
+                continue
+            }
             // A branch that only follows the order would read all that the query does without a union.
             let candidates = try indexes(for: filter, sort).filter {
                 sort == nil || $0.plan.providesSort && $0.isBounded
@@ -219,7 +231,8 @@ struct Planner {
         if filter.source.byteCount > Self.longFilterBytes, try !statistics.hasLargeDocuments() { return nil }
         var best: (plan: Plan, index: IndexState)?
         for index in collection.indexes where isUsable(index) {
-            guard !index.descriptor.isSparse, index.extractor.condition == nil else { continue }
+            guard index.extractor.traits.hasEveryDocument, !index.descriptor.isSparse, index.extractor.condition == nil
+            else { continue }
             let access = Access.index(index, IndexBounds(index, filter), descending: false)
             let plan = Plan(access: access, providesSort: true)
             if needs.ignoresOrder, filter.isAlwaysTrue, needs.runs(by: plan)?.fields.count == 1 { return plan }
@@ -247,8 +260,13 @@ struct Planner {
 
     /// Whether every document that matches is in the index.
     private func covers(_ index: IndexState, _ bounds: IndexBounds, _ filter: Filter) throws -> Bool {
-        // A wildcard index has no entry of a document that lacks the path.
-        if index.extractor.wildcard != nil, !bounds.isBounded { return false }
+        // The other kinds have no entry of a document that lacks the path, the place or the words.
+        if !index.extractor.traits.hasEveryDocument {
+            let hasPlace = zip(index.paths, index.extractor.fields).contains { path, field in
+                if case .cell = field.content { filter.requiresPlace(at: path) } else { false }
+            }
+            guard index.extractor.wildcard == nil ? hasPlace : bounds.isBounded else { return false }
+        }
         // A document with none of a sparse index's fields is not in it.
         if index.descriptor.isSparse, !bounds.isBounded || bounds.includesMissing,
             !index.paths.contains(where: filter.requires)

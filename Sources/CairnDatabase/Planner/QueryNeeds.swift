@@ -29,8 +29,9 @@ struct QueryNeeds {
     /// What a ``SkipScan`` may skip by this plan; nil when every entry counts.
     func runs(by plan: Plan) -> SkipScan.Runs? {
         guard let representative, case .index(let index, let bounds, _) = plan.access, !index.isOnID,
-            index.extractor.wildcard == nil, bounds.mergedFields == 0, bounds.isExact || filter.isAlwaysTrue,
-            let field = index.paths.firstIndex(of: representative.path), index.extractor.hashedField ?? .max > field,
+            index.extractor.traits.hasEveryDocument, bounds.mergedFields == 0, bounds.isExact || filter.isAlwaysTrue,
+            let field = index.paths.firstIndex(of: representative.path),
+            (0...field).allSatisfy(index.extractor.holdsValue),
             // Strings that the index holds for equal are one run, so they have to be one value to the query.
             index.collation == nil || index.collation == collation
         else { return nil }

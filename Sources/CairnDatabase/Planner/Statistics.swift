@@ -75,7 +75,7 @@ struct Statistics {
     /// The engine estimates by bytes, so in a table that has documents too it takes entries for fewer than they are.
     /// The ratio of two estimates within one index is free of that.
     func selectivity(of count: Double, in index: IndexState) -> Double {
-        guard !index.descriptor.isSparse, index.extractor.condition == nil, index.extractor.wildcard == nil,
+        guard !index.descriptor.isSparse, index.extractor.condition == nil, index.extractor.traits.hasEveryDocument,
             let end = ByteOrder.successor(ofPrefix: index.prefix),
             let all = try? entries(in: KeyRange(lower: index.prefix, upper: end), mode: .cacheOnly)
         else { return 0 }
@@ -97,6 +97,7 @@ struct Statistics {
     private func ranges(of access: Access) -> [KeyRange] {
         switch access {
         case .index(_, let bounds, _): bounds.ranges
+        case .search(let search): search.ranges
         case .collection, .tail: [KeySpace.records(of: collection)]
         case .nothing, .records, .union: []
         }

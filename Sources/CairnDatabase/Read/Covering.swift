@@ -11,13 +11,13 @@ struct Covering: Sendable {
     /// - Parameter needs: the paths that the query looks at.
     /// - Returns: nil when the index does not have them all, or may have several entries of a document.
     init?(_ index: IndexState, needs: Set<FieldPath>) {
-        guard !index.isMultikey, index.extractor.wildcard == nil else { return nil }
+        guard !index.isMultikey, index.extractor.traits.hasEveryDocument else { return nil }
         var isWanted = [Bool](repeating: false, count: index.paths.count)
         var roots: Set<BSONString> = []
         for need in needs where !need.starts(with: .id) {
             // An entry tells of values that are no containers: nothing is below them.
             let field = index.paths.firstIndex { need.starts(with: $0) }
-            guard let field, field != index.extractor.hashedField else { return nil }
+            guard let field, index.extractor.holdsValue(inField: field) else { return nil }
             // The order of two fields within one document is not kept.
             guard isWanted[field] || roots.insert(index.paths[field].head).inserted else { return nil }
             isWanted[field] = true

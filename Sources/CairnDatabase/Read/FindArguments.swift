@@ -21,6 +21,7 @@ struct FindArguments {
     var returnsKey = false
     var keepsDocuments = false
     var showsRecordID = false
+    var keepsMeasure = false
     var isRanked = false
     private var collation: Collation?
     private var hasCollation = false
@@ -37,6 +38,12 @@ struct FindArguments {
     /// How the command compares strings: as it says, else as the collection does.
     func collation(in collection: CollectionState) -> Collation? { hasCollation ? collation : collection.collation }
 
+    /// The order that a write asks for; nil for none.
+    func order(_ collation: Collation?) throws(QueryError) -> SortSpecification? {
+        guard let sort else { return nil }
+        return try SortSpecification(parsing: sort, collation: collation, measure: Measure(of: filter))
+    }
+
     init(filter: Document = Document(), skip: Int = 0) { (self.filter, self.skip) = (filter, skip) }
 
     /// - Throws: ``QueryError`` for values of the wrong type or sign.
@@ -45,7 +52,7 @@ struct FindArguments {
         (filter, projection, sort) = (asked.filter, asked.projection, asked.sort)
         (skip, limit, batchSize, singleBatch) = (asked.skip, asked.limit, asked.batchSize, asked.isSingleBatch)
         (hint, variables, record) = (asked.hint, asked.variables, asked.record)
-        isRanked = asked.isRanked
+        (isRanked, keepsMeasure) = (asked.isRanked, asked.keepsMeasure)
         window = KeyWindow(minimum: asked.minimum, maximum: asked.maximum)
         (returnsKey, keepsDocuments, showsRecordID) = (asked.returnsKey, asked.keepsDocuments, asked.showsRecordID)
         if let given = asked.collation { (collation, hasCollation) = (try Collation.parse(given), true) }

@@ -44,7 +44,7 @@ final class IndexWalk {
         mayRepeat =
             bounds.mayRepeat || index.isMultikey && index.extractor.wildcard != nil
             || !index.arrayFields.allSatisfy(bounds.isConstant)
-        valuesEnd = isPoint && index.extractor.wildcard == nil ? bounds.ranges[0].lower.count : nil
+        valuesEnd = isPoint && index.extractor.traits.hasEveryDocument ? bounds.ranges[0].lower.count : nil
     }
 
     /// Moves to the next entry and returns the cursor that is there; nil when there is none.
@@ -113,14 +113,14 @@ final class IndexWalk {
             ahead.append(
                 entryAt: cursor, of: collection, descending: descending, valuesEnd: valuesEnd,
                 keysExamined: keysExamined)
-        else { throw undecodable }
+        else { throw index.undecodable }
     }
 
     /// The slot of the document that the entry at the cursor is about.
     func slot(ofEntryAt cursor: RangeCursor) throws -> UInt16 {
         let entry = cursor.key
         guard index.id != .ids else { return HashSlot.slot(ofEncodedKey: KeySpace.id(in: entry)) }
-        guard let record = KeySpace.recordPart(ofEntry: entry, descending: descending) else { throw undecodable }
+        guard let record = KeySpace.recordPart(ofEntry: entry, descending: descending) else { throw index.undecodable }
         return HashSlot.slot(
             ofEncodedKey: record.dropFirst(KeySpace.headBytes(beginningWith: record[record.startIndex])))
     }
@@ -138,12 +138,4 @@ final class IndexWalk {
 
     /// Says that the cursor was moved on to the end of its range.
     func endRange() { cursor = nil }
-
-    var dangling: DatabaseError {
-        DatabaseError(.corruption, "an entry of index \(index.descriptor.name) points to a document that is not there")
-    }
-
-    var undecodable: DatabaseError {
-        DatabaseError(.corruption, "an entry of index \(index.descriptor.name) does not decode")
-    }
 }

@@ -9,9 +9,10 @@ struct KeyWindow {
     ///
     /// - Throws: ``QueryError`` 51174 when a bound names other fields than the index.
     func range(of index: IndexState) throws -> KeyRange {
-        guard index.extractor.wildcard == nil else {
+        guard index.extractor.traits.hasEveryDocument else {
             throw QueryError(
-                ErrorCode(51174), "min and max cannot be used with the wildcard index \(index.descriptor.name)")
+                ErrorCode(51174),
+                "min and max cannot be used with the \(index.extractor.traits.name) index \(index.descriptor.name)")
         }
         let end = ByteOrder.successor(ofPrefix: index.prefix) ?? []
         return KeyRange(

@@ -67,6 +67,7 @@ final class MergedSources {
             fields = []
             isByWholeEntry = false
             isDescending = descending
+        case .search: (fields, isByWholeEntry, isDescending) = ([], true, false)
         default:
             fields = []
             isByWholeEntry = hasBirths

@@ -132,6 +132,13 @@ struct PlanStages {
             if keyUse == nil || (keyUse != .toCount && examined > 0) {
                 addFetch(bounds.isExact || isFiltered ? Document() : asked)
             }
+        case .search(let search):
+            let index: [(String, Value)] = [
+                ("keyPattern", .document(search.index.descriptor.key)),
+                ("indexName", Value(search.index.descriptor.name)),
+            ]
+            addKeys(search.stage.name, index + search.stage.fields, returned: keyUse == nil ? examined : matched)
+            if keyUse == nil { addFetch(search.residual == nil ? Document() : asked) }
         case .union(let union):
             let inputs = try union.map { access -> Value in
                 let branch = Plan(access: access, providesSort: true)
@@ -189,7 +196,7 @@ struct PlanStages {
         fields.append(("isMultiKey", .bool(index.isMultikey)))
         // Where on a longer path an array is, is not kept.
         let arrays = index.arrayFields.map { index.paths[$0].string }
-        let isTold = index.extractor.wildcard == nil && !index.flags.contains(.multikey)
+        let isTold = index.extractor.traits.hasEveryDocument && !index.flags.contains(.multikey)
         if !index.isMultikey || isTold && index.arrayFields.allSatisfy({ index.paths[$0].components.count == 1 }) {
             let paths = pattern.names.map { name in
                 (name.string, Value.array(arrays.contains { name == $0 } ? [.string(name)] : []))

@@ -9,6 +9,7 @@ final class ProjectedStream: DocumentStream {
         private let returnsKey: Bool
         private let keepsDocuments: Bool
         private let showsRecordID: Bool
+        private let dropsMeasure: Bool
 
         /// The paths that it looks at; nil when it may be anything.
         var shown: [FieldPath]? { returnsKey || showsRecordID ? nil : projection?.includedPaths }
@@ -18,7 +19,10 @@ final class ProjectedStream: DocumentStream {
             projection = try arguments.projection.flatMap {
                 $0.isEmpty ? nil : try Projection(parsing: $0, context: context, allowsMetadata: true)
             }
-            guard projection != nil || arguments.returnsKey || arguments.showsRecordID else { return nil }
+            dropsMeasure = context.measure != nil && !arguments.keepsMeasure
+            guard projection != nil || arguments.returnsKey || arguments.showsRecordID || dropsMeasure else {
+                return nil
+            }
             try projection?.check(beside: sort)
             (self.sort, returnsKey) = (sort, arguments.returnsKey)
             (keepsDocuments, showsRecordID) = (arguments.keepsDocuments, arguments.showsRecordID)
@@ -37,6 +41,7 @@ final class ProjectedStream: DocumentStream {
                         to: result, of: document, sort: sort, recordID: selection.source.recordID(of: document))
                 }
             }
+            if dropsMeasure { result = Measure.removing(from: result) }
             return showsRecordID ? result.appending("$recordId", try selection.source.recordID(of: document)) : result
         }
     }

@@ -84,7 +84,7 @@ struct Query: Sendable {
             variables: variables.map { $0.map { ($0.name.string, $0.value) } } ?? [],
             randomSeed: context.nowMilliseconds &* 0x9E37_79B9_7F4A_7C15 ^ UInt64(group.rawValue))
         if ReadBody(request.body).allowsDiskUse { made.spill = options.spill }
-        (made.indexKeys, made.hasBirths) = (collection.indexKeys, collection.hasBirths)
+        collection.describe(in: &made)
         made.sortBytesMax = options.stageMemory.sortBytesMax
         made.groupBytesMax = options.stageMemory.groupBytesMax
         made.memory = MemoryAccount(bytesMax: options.queryBytesMax, parent: options.queryMemory)

@@ -41,17 +41,23 @@ final class QueryPlan {
         _ arguments: FindArguments, for consumer: ColumnPlan.Consumer = .documents, of query: Query,
         trial: Trial? = nil
     ) throws {
-        let (collection, context) = (query.collection, query.queryContext(of: arguments))
+        var (collection, context) = (query.collection, query.queryContext(of: arguments))
         let window = arguments.window.minimum != nil || arguments.window.maximum != nil ? arguments.window : nil
         var given = arguments.filter
         if let window, Planner.meansID(arguments.hint, in: collection) { given = try window.narrowing(given) }
-        let filter = given.isEmpty ? .all : try Filter(parsing: given, context: context)
+        var filter = try collection.filter(given, context)
+        if let search = filter.search,
+            arguments.keepsMeasure
+                || [arguments.sort, arguments.projection].contains(where: { $0.map(Measure.isAsked) == true })
+        {
+            (filter.carriesMeasure, context.measure) = (true, search.measure)
+        }
         var hint = arguments.hint
         var sort: SortSpecification?
         if let asked = arguments.sort, asked.count == 1, asked.contains("$natural") {
             hint = .document(asked)
         } else if let asked = arguments.sort, !asked.isEmpty {
-            sort = try SortSpecification(parsing: asked, collation: context.collation)
+            sort = try SortSpecification(parsing: asked, collation: context.collation, measure: context.measure)
                 .breakingTies(as: context.indexKeys, byRank: context.hasBirths)
         }
         let shape = try ProjectedStream.Shape(arguments, sort: sort, context: context)

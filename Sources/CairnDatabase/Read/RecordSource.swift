@@ -53,6 +53,7 @@ final class RecordSource {
         case collection(descending: Bool)
         case tail(after: UInt64)
         case union(UnionSources)
+        case search(SearchWalk)
         case merged(MergedSources)
     }
 
@@ -96,6 +97,7 @@ final class RecordSource {
                 .index(IndexWalk(index, bounds, descending: descending, covering: covering, runs: runs))
             case .collection(let descending): .collection(descending: descending)
             case .tail(let sequence): .tail(after: sequence)
+            case .search(let search): .search(SearchWalk(search, in: view))
             }
     }
 
@@ -126,7 +128,7 @@ final class RecordSource {
         case .nothing: []
         case .collection(let descending): rankOfRecord(descending: descending)
         case .tail: rankOfRecord(descending: false)
-        case .records: Self.rank(of: order(of: entry), descending: false)
+        case .records, .search: Self.rank(of: order(of: entry), descending: false)
         case .index(let walk): Self.rank(of: order(of: entry), descending: walk.isDescending)
         case .union(let sources): sources.rank
         case .merged: if case .merged(let source) = keyPlace { source.rank } else { [] }
@@ -140,7 +142,20 @@ final class RecordSource {
 
     /// The bytes of one of its entries by which that has its place among the others.
     func order(of entry: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
-        if case .index(let walk) = way { walk.order(of: entry) } else { entry.dropFirst(KeySpace.prefixBytes) }
+        switch way {
+        case .index(let walk): walk.order(of: entry)
+        case .search(let walk): walk.order(of: entry)
+        default: entry.dropFirst(KeySpace.prefixBytes)
+        }
+    }
+
+    /// The `Measure` of ``document``, where one search has told it.
+    var measure: Double? {
+        switch (way, keyPlace) {
+        case (.search(let walk), _): walk.measure(of: entry)
+        case (_, .merged(let source)): source.measure
+        default: nil
+        }
     }
 
     /// What it keeps in memory beyond a cursor.
@@ -148,6 +163,7 @@ final class RecordSource {
         switch way {
         case .index(let walk): walk.merge?.heldBytes ?? 0
         case .union(let sources): sources.heldBytes
+        case .search(let walk): walk.cursor.heldBytes
         default: 0
         }
     }
@@ -183,6 +199,7 @@ final class RecordSource {
         case .nothing: return false
         case .records(let keys): return try nextRecord(keys)
         case .index(let index): return try nextEntry(index)
+        case .search(let walk): return try nextHit(walk)
         case .collection(let descending):
             guard collection.cappedLimits == nil else { return try nextInOrder(descending, after: nil) }
             return try nextScanned(cursor ?? openRecords(descending)) { Document(trusted: $0.value) }
@@ -262,6 +279,7 @@ final class RecordSource {
         view.limit?.lift()
         openCursor?.allowDisk()
         if case .index(let walk) = way { walk.allowDisk() }
+        if case .search(let walk) = way { walk.cursor.allowDisk() }
         if case .union(let sources) = way { sources.liftLimit() }
         if case .merged(let sources) = way { sources.liftLimit() }
     }
@@ -296,6 +314,27 @@ final class RecordSource {
             }
             if try takeAhead() { return true }
         }
+    }
+
+    private func nextHit(_ walk: SearchWalk) throws -> Bool {
+        if !ahead.next() {
+            try lookAhead { count in
+                while ahead.count < count, let (record, entry) = try nextOwnHit(walk) {
+                    ahead.append(record: record, entry: entry, keysExamined: keysRead)
+                }
+            }
+            guard ahead.next() else { return false }
+        }
+        guard try takeAhead() else { throw walk.index.dangling }
+        return true
+    }
+
+    private func nextOwnHit(_ walk: SearchWalk) throws -> (record: [UInt8], entry: [UInt8])? {
+        defer { keysRead = walk.cursor.keysExamined }
+        while let hit = try walk.next() {
+            if isOwned(hit.record[...]) { return hit }
+        }
+        return nil
     }
 
     /// Has `fill` take in as many of the next records as are worth it, and looks them up.
@@ -427,7 +466,7 @@ final class RecordSource {
             }
             guard ahead.next() else { return false }
         }
-        guard try takeAhead() else { throw way.dangling }
+        guard try takeAhead() else { throw way.index.dangling }
         return true
     }
 
@@ -437,7 +476,7 @@ final class RecordSource {
         defer { keysExamined = keysRead }
         guard try nextOwnEntry(way), let cursor = way.cursor, ahead.next() else { return false }
         guard let known = covering.document(key: cursor.key, value: cursor.value) else {
-            guard try takeAhead() else { throw way.dangling }
+            guard try takeAhead() else { throw way.index.dangling }
             return true
         }
         keyPlace = .ahead
@@ -473,7 +512,7 @@ final class RecordSource {
     /// Moves to the document of the next entry.
     func moveToEntry() throws {
         guard case .index(let way) = way else { return }
-        guard ahead.next(), try takeAhead() else { throw way.dangling }
+        guard ahead.next(), try takeAhead() else { throw way.index.dangling }
     }
 
     /// Leaves those entries only that it has not moved to.
@@ -503,8 +542,13 @@ final class RecordSource {
             defer { keysExamined = sources.keysExamined }
             return try sources.countEntries(most: most)
         }
-        guard case .index(let way) = way else { preconditionFailure("no index leads to the documents") }
         var count = 0
+        defer { keysExamined = keysRead }
+        if case .search(let walk) = way {
+            while count < most, try nextOwnHit(walk) != nil { count += 1 }
+            return count
+        }
+        guard case .index(let way) = way else { preconditionFailure("no index leads to the documents") }
         if way.index.isClustered {
             while count < most, try nextOwnKey(way) { count += 1 }
         } else if !way.mayRepeat {
@@ -520,7 +564,6 @@ final class RecordSource {
                 ahead.removeAll()
             }
         }
-        keysExamined = keysRead
         return count
     }
 

@@ -17,6 +17,9 @@ final class Selection: DocumentStream {
     private(set) var matched = 0
     /// Whether no document that the source brings has to be asked whether it matches.
     private let matchesAnyway: Bool
+    /// What it is asked otherwise.
+    private let residual: Filter
+    private let carriesMeasure: Bool
     private var end = Int.max
 
     /// - Parameters:
@@ -29,6 +32,8 @@ final class Selection: DocumentStream {
         (self.needs, self.choice) = (needs, choice)
         let plan = choice.winner
         matchesAnyway = needs.filter.isAlwaysTrue || plan.isExact
+        residual = if case .search(let search) = plan.access { search.residual ?? .all } else { needs.filter }
+        carriesMeasure = needs.filter.carriesMeasure
         source = RecordSource(
             view: view, collection: collection, access: plan.access, covering: needs.covering(by: plan),
             runs: needs.runs(by: plan), parts: parts, sortedFields: plan.sortedFields(by: sort), stretch: stretch)
@@ -52,7 +57,12 @@ final class Selection: DocumentStream {
     }
 
     /// Whether each document that the plan's index leads to is a match.
-    private var countsByKeys: Bool { if case .index = plan.access { matchesAnyway } else { false } }
+    private var countsByKeys: Bool {
+        switch plan.access {
+        case .index, .search: matchesAnyway
+        default: false
+        }
+    }
 
     /// Whether the documents that are skipped need not be looked up.
     var skipsEntries: Bool { countsByKeys && source.canSkipEntries }
@@ -62,11 +72,12 @@ final class Selection: DocumentStream {
             if skipsEntries { matched += try source.skipEntries(page.skip - matched) }
             while matched < page.skip { guard try nextMatch() else { return nil } }
         }
-        return try matched < end && nextMatch() ? source.document : nil
+        guard try matched < end && nextMatch() else { return nil }
+        return carriesMeasure ? try filter.measuring(source.document, known: source.measure) : source.document
     }
 
     func takeFound(_ count: Int, to documents: inout [Document]) throws {
-        guard matchesAnyway, end == .max, matched >= page.skip else { return }
+        guard matchesAnyway, !carriesMeasure, end == .max, matched >= page.skip else { return }
         let before = documents.count
         try source.takeFound(count, to: &documents)
         matched &+= documents.count - before
@@ -97,7 +108,7 @@ final class Selection: DocumentStream {
     var heldBytes: Int { source.heldBytes }
 
     private func nextMatch() throws -> Bool {
-        guard try source.next(matching: matchesAnyway ? nil : filter) else { return false }
+        guard try source.next(matching: matchesAnyway ? nil : residual) else { return false }
         matched &+= 1
         return true
     }

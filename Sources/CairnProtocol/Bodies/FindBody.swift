@@ -26,6 +26,8 @@ package struct FindBody: Sendable {
     /// Whether the key is wanted beside the document, as its field `$key`.
     package var keepsDocuments = false
     package var showsRecordID = false
+    /// Whether each result is wanted with its `Measure`, for a merge.
+    package var keepsMeasure = false
     /// Whether each result is wanted as a `RankedDocument`, for a merge.
     package var isRanked = false
     package var allowsDiskUse: Bool?
@@ -72,6 +74,7 @@ package struct FindBody: Sendable {
             case "showRecordId": showsRecordID = value.isTruthy
             case "ranked": isRanked = value.isTruthy
             case "keepDocuments": keepsDocuments = value.isTruthy
+            case "keepMeasure": keepsMeasure = value.isTruthy
             case "let": variables = try Self.document(value, element.name)
             case "allowDiskUse": allowsDiskUse = value.isTruthy
             case "key": distinctKey = value.stringValue
@@ -94,6 +97,7 @@ package struct FindBody: Sendable {
         if let maximum { builder.append("max", .document(maximum)) }
         if returnsKey { builder.append("returnKey", true) }
         if keepsDocuments { builder.append("keepDocuments", true) }
+        if keepsMeasure { builder.append("keepMeasure", true) }
         if isRanked { builder.append("ranked", true) }
         if showsRecordID { builder.append("showRecordId", true) }
         if let allowsDiskUse { builder.append("allowDiskUse", allowsDiskUse) }

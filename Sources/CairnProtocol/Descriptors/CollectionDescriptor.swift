@@ -120,7 +120,10 @@ public struct CollectionDescriptor: Hashable, Sendable {
     /// Whether an index that queries may use begins with that field, and has all documents with a value there.
     public func hasIndex(on path: String) -> Bool {
         path == "_id"
-            || indexes.contains { $0.key.first?.name == BSONString(path) && !$0.isHidden && $0.partialFilter == nil }
+            || indexes.contains {
+                $0.key.first?.name == BSONString(path) && !$0.isHidden && $0.partialFilter == nil
+                    && $0.traits.hasEveryDocument
+            }
     }
 
     /// Whether it is whole in one group, and only for as long as it is small.

@@ -1,4 +1,5 @@
 import CairnBSON
+import CairnQuery
 
 /// One index of a collection as the catalog describes it.
 ///
@@ -6,7 +7,7 @@ import CairnBSON
 public struct IndexDescriptor: Hashable, Sendable {
     public var id: IndexID
     public var name: String
-    /// Field paths with 1, -1 or `"hashed"`, in order. One may be a wildcard.
+    /// Field paths with 1, -1 or the name of a kind, in order. One may be a wildcard.
     public var key: Document
     public var isUnique: Bool
     /// Documents that have none of the fields are left out.
@@ -37,8 +38,10 @@ public struct IndexDescriptor: Hashable, Sendable {
 
     /// Whether nodes below ``Level/safeguards`` could not keep it.
     package var needsSafeguards: Bool {
-        preparesUnique || key.count > 1 && key.contains { $0.name == "$**" || $0.name.string.hasSuffix(".$**") }
+        preparesUnique || !traits.hasEveryDocument && (key.count > 1 || traits.name != "wildcard")
     }
+
+    package var traits: IndexTraits { IndexKinds.kind(of: key).traits }
 
     /// The planner passes it over; it is kept up to date and does all else that an index does.
     public var isHidden: Bool { options["hidden"]?.isTruthy ?? false }

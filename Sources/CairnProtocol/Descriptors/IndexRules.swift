@@ -18,6 +18,7 @@ extension IndexDescriptor {
     }
 
     private func rulesOfKeys(collations version: String) -> String? {
+        if let own = traits.rules { return traits.dependsOnUnicode || collation != nil ? "\(version) \(own)" : own }
         if hasDotInsideCharacter { return collation == nil ? "paths-2" : "\(version) paths-2" }
         if collation != nil { return version }
         return isSparse && key.contains(where: { $0.name.utf8.contains(UInt8(ascii: ".")) }) ? "sparse-2" : nil

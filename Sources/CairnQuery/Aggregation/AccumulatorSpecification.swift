@@ -93,7 +93,7 @@ final class AccumulatorSpecification: Sendable {
                 throw QueryError(ErrorCode(10065), "'sortBy' of \(accumulator) must be an object")
             }
             kind = .ranked(
-                try SortSpecification(parsing: sortBy, collation: collation),
+                try SortSpecification(parsing: sortBy, collation: collation, measure: scope.context.measure),
                 wantsLast: accumulator.hasPrefix("$bottom"), limit: hasLimit ? try program(document["n"]) : nil)
             input = try program(document["output"])
         case "$percentile", "$median":

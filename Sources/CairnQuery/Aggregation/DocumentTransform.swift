@@ -49,9 +49,19 @@ enum DocumentTransform: Sendable {
                 throw QueryError(
                     .missingRequiredField, "BSON field '$replaceRoot.newRoot' is missing but a required field")
             }
-            self = .replaceRoot(try ExpressionProgram(parsing: root, scope: &scope), name: "newRoot")
-        default: self = .replaceRoot(try ExpressionProgram(parsing: value, scope: &scope), name: "newRoot")
+            self = try Self.replacing(by: root, scope: &scope)
+        default: self = try Self.replacing(by: value, scope: &scope)
         }
+    }
+
+    private static func replacing(by root: Value, scope: inout VariableScope) throws(QueryError) -> DocumentTransform {
+        let program = try ExpressionProgram(parsing: root, scope: &scope)
+        guard scope.context.measure != nil else { return .replaceRoot(program, name: "newRoot") }
+        let passing: ExpressionNode.Binary = { made, original in
+            guard let new = made?.asDocument, let old = original?.asDocument else { return made }
+            return .document(Measure.passing(from: old, to: new))
+        }
+        return .replaceRoot(ExpressionProgram(.binary(passing, program.node, .root), within: program), name: "newRoot")
     }
 
     /// Whether what a filter finds at a path is the same in the documents that it takes and in those that it makes.

@@ -19,6 +19,8 @@ struct LookupSpecification: Sendable {
     let inner: Pipeline?
     /// Whether the sub-pipeline needs a further collection, in either part.
     let hasNestedJoins: Bool
+    /// Whether the sub-pipeline begins with a search, and differs between local documents: each then asks for its own.
+    let isSearch: Bool
 
     /// The fields by which the matches of some documents can be asked for; nil where the common part is needed whole.
     var key: (local: FieldPath, foreign: FieldPath)? {
@@ -69,7 +71,7 @@ final class LookupRunner: StageRunner {
     /// Whether answers came that may be in another order.
     private var isByValue = false
     /// Whether the common part is too much to have at hand, so that each document asks for its own.
-    private var asksForEach = false
+    private var asksForEach: Bool
     /// Whether the foreign side is asked for each batch, rather than once.
     private var asksByBatch: Bool
     /// Whether a batch's matches took a scan, and whether the whole side has proved too large for a hash join.
@@ -109,7 +111,7 @@ final class LookupRunner: StageRunner {
         self.specification = specification
         self.upstream = upstream
         self.context = context
-        asksByBatch = specification.key != nil
+        (asksByBatch, asksForEach) = (specification.key != nil && !specification.isSearch, specification.isSearch)
         share = MemoryShare(context.memory)
     }
 
@@ -407,10 +409,10 @@ final class LookupRunner: StageRunner {
             }
             var inner = context
             inner.bindLocally(try variableValues(for: document))
+            var stages = specification.common + specification.correlated
+            stages.insert(contentsOf: pipeline, at: specification.isSearch ? 1 : 0)
             request = ForeignRequest(
-                collection: specification.collection ?? "",
-                pipeline: pipeline + specification.common + specification.correlated, context: inner,
-                takesPieces: true)
+                collection: specification.collection ?? "", pipeline: stages, context: inner, takesPieces: true)
             collected = []
             collectedBytes = 0
         }

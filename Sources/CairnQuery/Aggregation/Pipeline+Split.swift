@@ -25,7 +25,7 @@ extension Pipeline {
         steps.contains { step in
             switch step.stage {
             case .lookup(let lookup): lookup.hasNestedJoins
-            case .unionWith(_, let pipeline): pipeline.needsForeignDocuments
+            case .unionWith(_, let pipeline, _): pipeline.needsForeignDocuments
             case .facet(let facets): facets.contains { $0.pipeline.hasNestedJoins }
             default: false
             }

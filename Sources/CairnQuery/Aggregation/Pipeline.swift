@@ -79,13 +79,19 @@ public struct Pipeline: Sendable {
         var steps: [Step] = []
         var output: PipelineOutput?
         var report: PipelineReport?
-        for stage in stages {
+        if allowsInternal, context.measure == nil { parser.context.measure = StageParser.measureOfInput(to: stages) }
+        if !allowsInternal,
+            let name = stages.lazy.compactMap(\.first?.name).first(where: { $0.hasPrefix("$_internal") })
+        {
+            throw QueryError(.unrecognizedStage, "Unrecognized pipeline stage name: '\(name)'")
+        }
+        for stage in try StageParser.carryingMeasure(stages) ?? stages {
             guard let element = stage.first, stage.count == 1 else {
                 throw QueryError(
                     .malformedStage, "A pipeline stage specification object must contain exactly one field.")
             }
             let name = element.name.string
-            guard let parse = StageParser.table[name], allowsInternal || !name.hasPrefix("$_internal") else {
+            guard let parse = StageParser.table[name] else {
                 throw QueryError(.unrecognizedStage, "Unrecognized pipeline stage name: '\(name)'")
             }
             if let output {
@@ -93,6 +99,7 @@ public struct Pipeline: Sendable {
                     ErrorCode(40601), "\(output.stageName) can only be the final stage in the pipeline")
             }
             try WorkMeter.pass(parsing: stage.byteCount)
+            parser.isFirst = steps.isEmpty && report == nil && place != .facet
             let parsed = try parse(&parser, element.value, name)
             if case .output(let written)? = parsed.last?.stage {
                 if let refusal = parser.refusal(ofWriting: name) { throw refusal }
@@ -151,6 +158,11 @@ public struct Pipeline: Sendable {
     public var startsWithDocuments: Bool {
         if case .documents? = steps.first?.stage { return true }
         return false
+    }
+
+    /// That of the search with which it begins, which needs an index and so a collection.
+    package var searchMeasure: Measure? {
+        if case .match(let filter)? = steps.first?.stage { filter.search?.measure } else { nil }
     }
 
     /// True when a stage needs documents of other collections, so that only an executor that is given
@@ -215,7 +227,7 @@ public struct Pipeline: Sendable {
         if case .match = stage { return false }
         // Each filter may pass each stage.
         try WorkMeter.pass(32 + filter.source.byteCount)
-        if case .sort = stage { return true }
+        if case .sort(let order, _) = stage { return !order.needsMeasure || !filter.hasExpression }
         guard let paths = filter.neededPaths, !paths.isEmpty else { return false }
         switch stage {
         case .transform(let transform): return paths.allSatisfy(transform.keeps)
@@ -281,11 +293,9 @@ public struct Pipeline: Sendable {
     }
 
     public func leading() throws(QueryError) -> Leading {
-        var documents: [Document] = []
         var filters: [Filter] = []
         for step in steps {
             guard case .match(let filter) = step.stage else { break }
-            documents.append(filter.source)
             filters.append(filter)
         }
         let rest = Array(steps.dropFirst(filters.count))
@@ -294,9 +304,8 @@ public struct Pipeline: Sendable {
         case 0: filter = .all
         case 1: filter = filters[0]
         default:
-            try WorkMeter.pass(parsing: documents.reduce(0) { $0 + $1.byteCount })
-            filter = try Filter(
-                parsing: ["$and": .array(BSONArray(documents.map(Value.document)))], context: context)
+            try WorkMeter.pass(filters.reduce(0) { $0 + $1.source.byteCount >> 3 })
+            filter = Filter(allOf: filters)
         }
         var sort: SortSpecification?
         var limit: Int?
@@ -318,6 +327,9 @@ public struct Pipeline: Sendable {
                 }
             }
         }
+        // The rest may be parsed again, without the stage that says what its documents carry.
+        var context = context
+        if filter.carriesMeasure { context.measure = filter.search?.measure }
         return Leading(
             filter: filter, sort: sort, limit: limit, afterMatch: Pipeline(steps: rest, context: context),
             afterSort: Pipeline(steps: sorted, context: context))

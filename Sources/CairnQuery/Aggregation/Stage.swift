@@ -20,7 +20,8 @@ indirect enum Stage: Sendable {
     case densify(DensifySpecification)
     case windowFields(WindowFieldsSpecification)
     case graphLookup(GraphLookupSpecification)
-    case unionWith(collection: String?, pipeline: Pipeline)
+    /// `given`: the stages as the client wrote them, which is what the other collection is asked.
+    case unionWith(collection: String?, pipeline: Pipeline, given: [Document])
     case documents(ExpressionProgram)
     /// Only while a pipeline is parsed: it becomes ``Pipeline/output``.
     case output(PipelineOutput)
@@ -30,7 +31,7 @@ indirect enum Stage: Sendable {
     var needsForeignDocuments: Bool {
         switch self {
         case .lookup, .graphLookup: true
-        case .unionWith(let collection, let pipeline): collection != nil || pipeline.needsForeignDocuments
+        case .unionWith(let collection, let pipeline, _): collection != nil || pipeline.needsForeignDocuments
         case .facet(let facets): facets.contains { $0.pipeline.needsForeignDocuments }
         default: false
         }
@@ -40,7 +41,7 @@ indirect enum Stage: Sendable {
         switch self {
         case .lookup(let lookup): lookup.foreignCollections
         case .graphLookup(let search): [BSONString(search.collection)]
-        case .unionWith(let collection, let pipeline):
+        case .unionWith(let collection, let pipeline, _):
             pipeline.foreignCollections.union(collection.map { [BSONString($0)] } ?? [])
         case .facet(let facets): facets.reduce(into: []) { $0.formUnion($1.pipeline.foreignCollections) }
         default: []
@@ -81,7 +82,7 @@ indirect enum Stage: Sendable {
         case .densify(let densify): DensifyRunner(densify, upstream, context)
         case .windowFields(let fields): WindowRunner(fields, upstream, context)
         case .graphLookup(let search): GraphLookupRunner(search, upstream, context)
-        case .unionWith(let collection, let pipeline): UnionRunner(collection, pipeline, upstream)
+        case .unionWith(let collection, let pipeline, let given): UnionRunner(collection, pipeline, given, upstream)
         case .documents(let expression): DocumentsRunner(expression)
         case .output, .report: preconditionFailure("outputs and reports are no steps of a pipeline")
         }

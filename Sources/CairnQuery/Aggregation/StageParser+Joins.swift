@@ -33,7 +33,7 @@ extension StageParser {
                 .failedToParse,
                 "$unionWith stage without explicit collection must have a pipeline with $documents as first stage")
         }
-        return [Self.step(name, value, .unionWith(collection: collection, pipeline: inner))]
+        return [Self.step(name, value, .unionWith(collection: collection, pipeline: inner, given: stages))]
     }
 
     func graphLookup(_ value: Value) throws(QueryError) -> GraphLookupSpecification {
@@ -149,7 +149,7 @@ extension StageParser {
         var common: [Document] = []
         var correlated: [Document] = []
         var inner: Pipeline?
-        var hasNestedJoins = false
+        var (hasNestedJoins, isSearch) = (false, false)
         if let value = document["pipeline"] {
             let stages = try pipeline(value, "$lookup")
             var bound = context
@@ -160,6 +160,9 @@ extension StageParser {
             }
             hasNestedJoins = whole.needsForeignDocuments
             common = commonStages(stages, hasFields: fields != nil, variables: variables.map(\.name))
+            // A search has to come first, and its measure does not travel to stages that run here.
+            isSearch = whole.searchMeasure != nil && (fields != nil || common.count < stages.count)
+            if isSearch { common = [] }
             correlated = Array(stages.dropFirst(common.count))
             // Without anything that depends on the local document the answer is the foreign side's.
             if fields != nil || !correlated.isEmpty || from == nil { inner = whole }
@@ -173,9 +176,9 @@ extension StageParser {
         }
         return LookupSpecification(
             collection: from, output: try ExpressionParser.fieldPath(output), fields: fields,
-            implied: fields == nil ? impliedEquality(correlated.first, document["let"]?.asDocument) : nil,
+            implied: fields == nil && !isSearch ? impliedEquality(correlated.first, document["let"]?.asDocument) : nil,
             variables: variables, common: common, correlated: correlated, inner: inner,
-            hasNestedJoins: hasNestedJoins)
+            hasNestedJoins: hasNestedJoins, isSearch: isSearch)
     }
 
     /// The fields that `{$match: {$expr: {$eq: ["$foreign", "$$variable"]}}}` compares, where the variable is a local field.

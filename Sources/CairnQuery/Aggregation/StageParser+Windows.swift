@@ -10,7 +10,7 @@ extension StageParser {
         let outputs = document["output"]?.asDocument ?? Document()
         var order: SortSpecification?
         if let sortBy = document["sortBy"]?.asDocument {
-            let parsed = try SortSpecification(parsing: sortBy, collation: context.collation)
+            let parsed = try SortSpecification(parsing: sortBy, collation: context.collation, measure: context.measure)
             guard parsed.natural == nil else {
                 throw QueryError(.badValue, "$natural is not allowed in the sortBy of $setWindowFields")
             }

@@ -8,6 +8,8 @@ struct StageParser {
     let allowsInternal: Bool
     let depth: Int
     let place: Place
+    /// Whether the stage at hand is the first to read a collection.
+    var isFirst = false
 
     /// Where a pipeline stands, which decides whether it may write.
     enum Place { case command, facet, lookup, union }
@@ -20,11 +22,14 @@ struct StageParser {
 
     static let built: [String: Parse] = [
         "$match": { (parser, value, name) throws(QueryError) in
-            guard case .document(let document) = value else {
-                throw QueryError(ErrorCode(15959), "the match filter must be an expression in an object")
-            }
-            return [step(name, value, .match(try Filter(parsing: document, context: parser.context)))]
+            [step(name, value, .match(try parser.match(value)))]
         },
+        // Where it is the first, `carryingMeasure` has put other stages in its place.
+        "$geoNear": { (_, _, name) throws(QueryError) in
+            throw QueryError(ErrorCode(40603), "\(name) is only valid as the first stage in a pipeline")
+        },
+        measureName: { (parser, value, name) throws(QueryError) in [step(name, value, try parser.measured(value))] },
+        unmeasureName: { (parser, value, name) throws(QueryError) in [step(name, value, try parser.unmeasured())] },
         "$project": transform, "$addFields": transform, "$set": transform, "$unset": transform,
         "$replaceRoot": transform, "$replaceWith": transform,
         "$group": { (parser, value, name) throws(QueryError) in
@@ -47,8 +52,10 @@ struct StageParser {
             guard !document.isEmpty else {
                 throw QueryError(ErrorCode(15976), "$sort stage must have at least one sort key")
             }
-            let order = try SortSpecification(parsing: document, collation: parser.context.collation)
-                .breakingTies(as: parser.context.indexKeys, byRank: parser.context.hasBirths)
+            let order = try SortSpecification(
+                parsing: document, collation: parser.context.collation, measure: parser.context.measure
+            )
+            .breakingTies(as: parser.context.indexKeys, byRank: parser.context.hasBirths)
             guard order.natural == nil else {
                 throw QueryError(.badValue, "$natural is not allowed in the $sort stage")
             }
@@ -165,7 +172,7 @@ struct StageParser {
     ]
 
     /// Stages of MongoDB that this server does not run.
-    private static let unbuilt = ["$geoNear", "$search", "$searchMeta", "$vectorSearch"]
+    private static let unbuilt = ["$search", "$searchMeta", "$vectorSearch"]
 
     private static let later: Parse = { (_, _, name) throws(QueryError) -> [Pipeline.Step] in
         throw QueryError(.notImplemented, "the stage \(name) is not supported")
@@ -198,7 +205,12 @@ struct StageParser {
 
     /// Parses the pipeline inside of a stage.
     func inner(_ stages: [Document], _ context: QueryContext, _ place: Place) throws(QueryError) -> Pipeline {
-        try Pipeline(parsing: stages, context: context, allowsInternal: false, depth: depth + 1, place: place)
+        var context = context
+        // These are about the collection that the outer pipeline reads.
+        if place != .facet { (context.measure, context.textIndex, context.indexKeys) = (nil, nil, []) }
+        let ending = context.measure == nil ? [] : [Self.removingMeasure]
+        return try Pipeline(
+            parsing: stages + ending, context: context, allowsInternal: false, depth: depth + 1, place: place)
     }
 
     func pipeline(_ value: Value, _ name: String) throws(QueryError) -> [Document] {

@@ -6,6 +6,7 @@ import CairnBSON
 final class UnionRunner: StageRunner {
     private let collection: String?
     private let pipeline: Pipeline
+    private let given: [Document]
     private let upstream: StageRunner
     private var request: ForeignRequest?
     private var own: PipelineExecutor?
@@ -15,9 +16,9 @@ final class UnionRunner: StageRunner {
     /// What comes after the piece, outside of memory.
     private var laidDown: LaidDownDocuments?
 
-    init(_ collection: String?, _ pipeline: Pipeline, _ upstream: StageRunner) {
+    init(_ collection: String?, _ pipeline: Pipeline, _ given: [Document], _ upstream: StageRunner) {
         self.collection = collection
-        self.pipeline = pipeline
+        (self.pipeline, self.given) = (pipeline, given)
         self.upstream = upstream
     }
 
@@ -37,7 +38,7 @@ final class UnionRunner: StageRunner {
         let request =
             request
             ?? ForeignRequest(
-                collection: collection, pipeline: pipeline.source, context: pipeline.context, takesPieces: true)
+                collection: collection, pipeline: given, context: pipeline.context, takesPieces: true)
         self.request = request
         while true {
             if position < piece.count {

@@ -79,10 +79,6 @@ struct ColumnExpression: Sendable {
     }
 }
 
-extension FilterNode {
-    fileprivate var conjuncts: [FilterNode] { if case .and(let nodes) = self { nodes } else { [self] } }
-}
-
 extension ExpressionNode {
     /// Whether all fields that it names are one, which is `field` if that is set.
     fileprivate func looks(onlyAt field: inout FieldPath?) -> Bool {

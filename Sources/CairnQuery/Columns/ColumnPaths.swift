@@ -83,7 +83,7 @@ struct ColumnPaths: Sendable {
         case .and(let nodes), .or(let nodes, _), .nor(let nodes, _): nodes.allSatisfy { add($0) }
         case .path(let path, _): add(path)
         case .expression(let expression): add(expression.node)
-        case .schema: false
+        case .schema, .search: false
         }
     }
 

@@ -10,7 +10,7 @@ enum ExpressionOperators {
         for family in [
             arithmetic, comparison, logic, conditionals, variables, arrays, sets, strings, objects, types, dates,
             dateParts, dateArithmetic,
-            functions, accumulating, refused,
+            functions, accumulating, metadata, refused,
         ] {
             for (name, parse) in family { table[name] = parse }
         }
@@ -66,11 +66,16 @@ enum ExpressionOperators {
         { (parser, value, name) throws(QueryError) in try make(parser.scope.context.collation)(&parser, value, name) }
     }
 
+    private static let metadata: [String: Parse] = [
+        "$meta": { (parser, value, _) throws(QueryError) in
+            .field(try Metadata(parsing: value).path(in: parser.scope.context.measure))
+        }
+    ]
+
     /// Operators of MongoDB that this server does not run, each with the reason.
     static let refused: [String: Parse] = [
         "$function": refusal("this server runs no JavaScript"),
         "$accumulator": refusal("this server runs no JavaScript"),
-        "$meta": { (_, value, _) throws(QueryError) in throw try Metadata(parsing: value).refusal },
     ]
 
     private static func refusal(_ reason: String) -> Parse {

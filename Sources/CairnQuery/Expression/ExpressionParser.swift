@@ -70,6 +70,8 @@ struct ExpressionParser {
         case .late(let value):
             let node = ExpressionNode.nary({ _ in value() }, [])
             return tail.map { .fieldOf(node, $0) } ?? node
+        case .root where tail == nil && scope.context.measure != nil:
+            return .unary({ $0?.asDocument.map { .document(Measure.removing(from: $0)) } }, .root)
         case .root: return tail.map(ExpressionNode.field) ?? .root
         case .slot(let slot): return .variable(slot: slot, path: tail)
         case nil:

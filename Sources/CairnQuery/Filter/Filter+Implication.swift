@@ -35,7 +35,7 @@ extension FilterNode {
         case .always(let outcome): outcome
         case .and(let nodes), .or(let nodes, _): nodes.allSatisfy(\.isFitForPartialIndex)
         case .path(_, let predicate): predicate.isFitForPartialIndex
-        case .nor, .expression, .schema: false
+        case .nor, .expression, .schema, .search: false
         }
     }
 }

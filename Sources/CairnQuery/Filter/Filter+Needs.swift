@@ -7,7 +7,7 @@ extension Filter {
             switch node {
             case .expression: true
             case .and(let nodes), .or(let nodes, _), .nor(let nodes, _): nodes.contains(where: has)
-            case .always, .path, .schema: false
+            case .always, .path, .schema, .search: false
             }
         }
         return has(node)
@@ -23,7 +23,7 @@ extension Filter {
             case .path(let path, _):
                 paths.insert(path)
                 return true
-            case .expression, .schema: return false
+            case .expression, .schema, .search: return false
             }
         }
         return collect(node) ? paths : nil

@@ -139,7 +139,7 @@ extension Filter {
             case .and(let nodes): nodes.allSatisfy(isDecided)
             case .path(let path, .allOnPath(let predicates)): predicates.allSatisfy { isDecided(path, $0) }
             case .path(let path, let predicate): isDecided(path, predicate)
-            case .always, .or, .nor, .expression, .schema: false
+            case .always, .or, .nor, .expression, .schema, .search: false
             }
         }
         return isDecided(node)
@@ -251,6 +251,30 @@ extension Filter {
             for candidate in candidates.dropFirst() { best = Self.intersection(best, candidate) }
         }
         return PathBounds(intervals: Self.normalized(best))
+    }
+
+    /// The first `$geoWithin` or `$geoIntersects` that every document in the answer satisfies at the path.
+    private func geoPredicate(on path: FieldPath) -> GeoPredicate? {
+        for conjunct in conjuncts {
+            for case (path, .geo(let predicate)) in Self.expanded(conjunct.path, conjunct.predicate) {
+                return predicate
+            }
+        }
+        return nil
+    }
+
+    /// Whether every document in the answer has a geometry at the path.
+    package func requiresPlace(at path: FieldPath) -> Bool { geoPredicate(on: path) != nil }
+
+    /// As ``bounds(on:multikey:collation:)`` for a field of an index that holds the cells of a grid.
+    ///
+    /// - Parameter hasShapes: whether more than points are stored there.
+    package func bounds(on path: FieldPath, in grid: Grid, hasShapes: Bool) -> PathBounds? {
+        // Where the run has no steps left, the next count ends it.
+        guard let keys = try? geoPredicate(on: path).flatMap({ try grid.keys(for: $0, hasShapes: hasShapes) }) else {
+            return nil
+        }
+        return PathBounds(intervals: Self.normalized(keys))
     }
 
     /// In one walk over both: each may be a list of 100,000 values.

@@ -14,6 +14,10 @@ public struct Filter: Sendable {
     public let source: Document
     let node: FilterNode
     private var remains: Remains?
+    /// Its `$text` or `$near`, of which there is one at most.
+    package private(set) var search: Search?
+    /// Whether the documents that it finds are to come with their ``Measure``.
+    package var carriesMeasure = false
 
     /// Matches every document.
     public static let all = Filter(source: Document(), node: .always(true))
@@ -24,12 +28,36 @@ public struct Filter: Sendable {
         try self.init(parsing: document, scope: &scope)
     }
 
-    init(parsing document: Document, scope: inout VariableScope) throws(QueryError) {
-        var parser = FilterParser(scope: scope)
+    /// The filter by which a command finds its documents. Only that may have a ``Search``.
+    ///
+    /// - Parameter near: what a `$geoNear` asks beside it.
+    package init(query document: Document, near: NearQuery? = nil, context: QueryContext) throws(QueryError) {
+        var scope = VariableScope(context)
+        try self.init(parsing: document, scope: &scope, allowsSearch: true, near: near)
+    }
+
+    init(
+        parsing document: Document, scope: inout VariableScope, allowsSearch: Bool = false, near: NearQuery? = nil
+    ) throws(QueryError) {
+        var parser = FilterParser(scope: scope, allowsSearch: allowsSearch)
         source = document
-        node = try parser.parse(document, depth: 0)
-        scope = parser.scope
+        let parsed = try parser.parse(document, depth: 0)
+        node = if let near { .and([try parser.node(for: .near(near))] + parsed.conjuncts) } else { parsed }
+        (scope, search) = (parser.scope, parser.search)
         remains = .of(node, parsedFrom: document.byteCount)
+        guard let search, !node.hasSearch() else { return }
+        throw QueryError(
+            .badValue,
+            search.measure == .textScore
+                ? "$text is not allowed under $nor or $elemMatch" : "geo $near must be top-level expr")
+    }
+
+    /// What satisfies all of several filters, of which only the first may have a search.
+    init(allOf filters: [Filter]) {
+        source = ["$and": .array(BSONArray(filters.map { .document($0.source) }))]
+        node = .and(filters.flatMap(\.node.conjuncts))
+        remains = .of(node, parsedFrom: source.byteCount)
+        (search, carriesMeasure) = (filters[0].search, filters[0].carriesMeasure)
     }
 
     private init(source: Document, node: FilterNode) {

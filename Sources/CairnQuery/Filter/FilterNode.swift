@@ -21,6 +21,7 @@ indirect enum FilterNode: Sendable {
     case path(FieldPath, Predicate)
     case expression(ExpressionProgram)
     case schema(SchemaNode)
+    case search(Search)
 
     func matches(_ document: Document) throws(QueryError) -> Bool {
         switch self {
@@ -47,6 +48,7 @@ indirect enum FilterNode: Sendable {
             // If the run has ended in there, that is no verdict.
             try WorkMeter.pass(0)
             return isValid
+        case .search(let search): return try search.matches(document)
         }
     }
 
@@ -151,7 +153,7 @@ indirect enum FilterNode: Sendable {
     /// - Parameter arrayPath: Conditions on this array win over conditions on others.
     func matchedIndex(in document: Document, preferring arrayPath: FieldPath?) throws(QueryError) -> Int? {
         switch self {
-        case .always, .nor, .expression, .schema: return nil
+        case .always, .nor, .expression, .schema, .search: return nil
         case .and(let nodes):
             var found: Int?
             var isPreferred = false

@@ -3,6 +3,11 @@ import CairnBSON
 /// Turns a filter document into a ``FilterNode``; every mistake of the user surfaces here, with MongoDB's words.
 struct FilterParser {
     var scope: VariableScope
+    private let allowsSearch: Bool
+    /// The one that it has met.
+    private(set) var search: Search?
+
+    init(scope: VariableScope, allowsSearch: Bool = false) { (self.scope, self.allowsSearch) = (scope, allowsSearch) }
 
     private var collation: Collation? { scope.context.collation }
 
@@ -60,9 +65,8 @@ struct FilterParser {
             }
             let draw: Value = .document(["$lt": [["$rand": [:]], .double(rate)]])
             return .expression(try ExpressionProgram(parsing: draw, scope: &scope))
-        case "$where", "$text":
-            throw QueryError(
-                .badValue, "\(name) is not supported: this server runs no JavaScript and has no text index")
+        case "$text": return try node(for: .text(try TextQuery(parsing: value, index: scope.context.textIndex)))
+        case "$where": throw QueryError(.badValue, "$where is not supported: this server runs no JavaScript")
         case "$ref", "$id", "$db":
             var nodes: [FilterNode] = []
             try field(name, value, depth: depth, into: &nodes)
@@ -73,6 +77,20 @@ struct FilterParser {
                 "unknown top level operator: \(name). If you have a field name that starts with a '$' symbol, "
                     + "consider using $getField or $setField.")
         }
+    }
+
+    static let nearOutOfPlace = QueryError(
+        ErrorCode(5_626_500),
+        "$near and $nearSphere sort, and so are not allowed in this context: use $geoWithin, or the stage $geoNear")
+
+    mutating func node(for new: Search) throws(QueryError) -> FilterNode {
+        let isText = new.measure == .textScore
+        guard allowsSearch else {
+            throw isText ? QueryError(.badValue, "$text is not allowed in this context") : Self.nearOutOfPlace
+        }
+        guard search == nil else { throw QueryError(.badValue, "a query may have only one $text or $near") }
+        search = new
+        return .search(new)
     }
 
     /// Conditions on fields that hold wherever an expression is true, so that an index may serve it: `{$eq: ["$field", constant]}`, alone or
@@ -123,6 +141,9 @@ struct FilterParser {
         let path = try FieldPath(lenient: name)
         switch value {
         case .document(let document) where Self.hasOperators(document):
+            if let first = document.first?.name, NearQuery.isOperator(first) {
+                return nodes.append(try node(for: .near(try NearQuery(path: path, parsing: document))))
+            }
             for predicate in try operators(document, path: name, depth: depth) { nodes.append(.path(path, predicate)) }
         case .regex(let regex):
             nodes.append(.path(path, .regex(try program(regex))))
@@ -213,9 +234,11 @@ struct FilterParser {
         case "$bitsAnySet": return try bits(.anySet, name, value)
         case "$bitsAnyClear": return try bits(.anyClear, name, value)
         case "$comment": return nil
-        case "$near", "$nearSphere", "$geoWithin", "$within", "$geoIntersects", "$geoNear", "$maxDistance",
-            "$minDistance":
-            throw QueryError(.badValue, "\(name) is not supported: this server has no geospatial queries")
+        case "$geoWithin", "$within", "$geoIntersects":
+            guard document.count == 1 else { throw QueryError(.badValue, "\(name) has to be alone in its condition") }
+            return .geo(try GeoPredicate(name, value))
+        case "$near", "$nearSphere", "$geoNear":
+            throw QueryError(.badValue, "geo $near must be top-level expr, and the first in its condition")
         default: throw QueryError(.badValue, "unknown operator: \(name)")
         }
     }

@@ -15,6 +15,7 @@ indirect enum Predicate: Sendable {
     case modulo(divisor: Int64, remainder: Int64)
     case regex(RegexProgram)
     case bits(BitTest)
+    case geo(GeoPredicate)
     case not(Predicate)
     /// A comparison under a collation: as it was given, and with keys in the place of strings, which is what is asked of
     /// values after the same was done to them.
@@ -50,6 +51,7 @@ indirect enum Predicate: Sendable {
         case .bits: 13
         case .not: 14
         case .type: 15
+        case .geo: 16
         case .allOnPath: 0
         case .collated(let given, _, _): given.positionalRank
         }
@@ -113,6 +115,7 @@ indirect enum Predicate: Sendable {
         case .bits(let test):
             try WorkMeter.pass(test.positions.count >> 4)
             return value.map(test.matches) ?? false
+        case .geo(let predicate): return try predicate.matches(value)
         case .collated(let given, let folded, let collation):
             try WorkMeter.pass(over: value, under: collation)
             if try folded.matches(value.map(collation.folded)) { return true }

@@ -11,7 +11,12 @@ import CairnBSON
 /// without any value for the wildcard has one key with `(MinKey, MinKey)`, so that it is found by those.
 ///
 /// - Invariant: exactly one of a subtree (`a.$**`) and a projection limits the paths; `_id` is out unless it is named.
-public struct WildcardPaths: Sendable {
+public struct WildcardPaths: IndexKind {
+    package static let traits = IndexTraits(
+        name: "wildcard", refusedOptions: ["unique": .cannotCreateIndex, "sparse": .cannotCreateIndex])
+
+    package let fields: [KeyField]
+    package let sourcePaths: [FieldPath]
     /// The whole document is below it when nil.
     let subtree: FieldPath?
     /// The paths of the projection.
@@ -27,25 +32,25 @@ public struct WildcardPaths: Sendable {
     /// Documents nested deeper are kept whole, so that no document exhausts the stack.
     private static let depthMax = 200
 
-    /// - Returns: nil when the pattern is not that of a wildcard index.
-    /// - Throws: MongoDB's codes for what cannot be such an index.
-    init?(pattern: Document, projection: Document?) throws(QueryError) {
-        let wild = pattern.filter { $0.name == "$**" || $0.name.string.hasSuffix(".$**") }
-        guard let field = wild.first else {
-            if projection != nil {
-                throw QueryError(
-                    .badValue, "The field 'wildcardProjection' is only allowed in an 'wildcard' index")
-            }
-            return nil
-        }
-        guard wild.count == 1 else {
+    static func isWildcard(_ field: Document.Element) -> Bool {
+        field.name == "$**" || field.name.string.hasSuffix(".$**")
+    }
+
+    package init(pattern: Document, options: Document, isSparse _: Bool) throws(QueryError) {
+        let (wild, projection) = (pattern.filter(Self.isWildcard), options["wildcardProjection"]?.asDocument)
+        guard let field = wild.first, wild.count == 1 else {
             throw QueryError(ErrorCode(7_246_201), "Wildcard indexes can contain only one wildcard field")
         }
         if let wrong = pattern.first(where: { !$0.value.isNumber }) {
             throw QueryError(.cannotCreateIndex, "Wildcard index fields must be numbers, not \(wrong.value.type.alias)")
         }
         place = pattern.prefix { $0.name != field.name }.count
-        others = pattern.count == 1 ? [] : try IndexKeyExtractor(pattern: pattern.removing(field.name.string)).paths
+        let plain = try IndexKinds.fields(of: pattern.removing(field.name.string))
+        others = plain.paths
+        fields =
+            try plain.fields[..<place] + [KeyField(content: .path), IndexKinds.field(field.value)]
+            + plain.fields[place...]
+        sourcePaths = pattern.map { FieldPath(unchecked: $0.name.string) }
         let name = field.name.string
         if name == "$**" {
             subtree = nil
@@ -143,22 +148,16 @@ public struct WildcardPaths: Sendable {
         return isInclusion ? verdict == .all : verdict == .none || verdict == .some && !below
     }
 
-    func mayChange(with touched: [BSONString]) -> Bool {
-        guard let subtree else { return true }
-        return (others + [subtree]).contains { touched.contains($0.head) }
-    }
-
     // MARK: - Keys
 
-    /// The keys of a document, and whether one of them comes out of an array.
-    ///
     /// - Throws: code 7246301 when one of the other fields leads through an array.
-    func keys(of document: Document) throws(QueryError) -> (keys: [[Value]], isMultikey: Bool) {
+    package func extract(from document: Document) throws(QueryError) -> IndexKeyExtractor.Extraction {
         var walk = Walk(paths: self)
         walk.enter(document, [], "", depth: 0)
         var seen: Set<[Value]> = []
         let keys = walk.isMultikey ? walk.keys.filter { seen.insert($0).inserted } : walk.keys
-        guard !others.isEmpty else { return (keys, walk.isMultikey) }
+        let arrays: UInt32 = walk.isMultikey ? .max : 0
+        guard !others.isEmpty else { return .spread(keys, arrays: arrays) }
         let values = try others.map { (path) throws(QueryError) -> Value in
             switch path.plainValue(in: document) {
             case .value(let value, _): return value
@@ -168,7 +167,7 @@ public struct WildcardPaths: Sendable {
             }
         }
         let pairs: [[Value]] = keys.isEmpty ? [[.minKey, .minKey]] : keys
-        return (pairs.map { Array(values[..<place]) + $0 + values[place...] }, walk.isMultikey)
+        return .spread(pairs.map { Array(values[..<place]) + $0 + values[place...] }, arrays: arrays)
     }
 
     private enum Verdict { case all, some, none }

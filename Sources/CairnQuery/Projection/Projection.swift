@@ -87,6 +87,7 @@ public struct Projection: Sendable {
             case .recordID: result = result.setting(field.path, to: recordID)
             case .sortKey:
                 result = result.setting(field.path, to: .array(BSONArray(try sort?.keyValues(of: original) ?? [])))
+            case .textScore, .geoNearDistance, .geoNearPoint: preconditionFailure("a measure is a value of the tree")
             }
         }
         return result
@@ -136,6 +137,7 @@ struct ProjectionParser {
     /// `$slice` and the like neither keep nor drop the other fields.
     private var hasComputed = false
     private var hasElementMatch = false
+    private var hasMeasureOfStage = false
 
     init(kind: Projection.Kind, scope: VariableScope) {
         self.kind = kind
@@ -147,7 +149,7 @@ struct ProjectionParser {
         case .inclusion: true
         case .exclusion: false
         case nil:
-            if hasComputed || hasElementMatch { true } else if case .include? = idNode { true } else { false }
+            if case .include? = idNode { true } else { hasComputed || hasElementMatch || hasMeasureOfStage }
         }
     }
 
@@ -173,6 +175,9 @@ struct ProjectionParser {
                 includedPaths.append(.id)
             }
         case .some(let node): try tree.insert(node, at: .id)
+        }
+        if isInclusion, kind == .stage, scope.context.measure != nil {
+            for path in Measure.paths where tree.index(of: path.head) == nil { try tree.insert(.include, at: path) }
         }
         tree.setKeepsOthers(!isInclusion)
         return tree
@@ -218,6 +223,13 @@ struct ProjectionParser {
                     "FieldPath field names may not start with '$'. Consider using $getField or $setField.")
             }
             let name = first.name.string
+            if name == "$meta", try Metadata(parsing: first.value).measure != nil {
+                // Unlike other expressions it goes with an exclusion, and in a `find` it leaves all other fields.
+                let hadComputed = hasComputed
+                try insertValue(value, at: path)
+                (hasComputed, hasMeasureOfStage) = (hadComputed, kind == .stage)
+                return
+            }
             if kind == .find, try operators(name, first.value, at: path) { return }
             if name == "$elemMatch" {
                 throw QueryError(.invalidPipelineOperator, "Cannot use $elemMatch in this context")

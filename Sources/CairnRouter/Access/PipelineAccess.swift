@@ -9,7 +9,8 @@ import CairnSecurity
 struct PipelineAccess {
     /// Stages that look at nothing but the documents that come to them.
     static let plainStages: Set<BSONString> = [
-        "$addFields", "$bucket", "$bucketAuto", "$count", "$densify", "$fill", "$group", "$limit", "$match", "$project",
+        "$addFields", "$bucket", "$bucketAuto", "$count", "$densify", "$fill", "$geoNear", "$group", "$limit", "$match",
+        "$project",
         "$redact", "$replaceRoot", "$replaceWith", "$sample", "$set", "$setWindowFields", "$skip", "$sort",
         "$sortByCount", "$unset", "$unwind",
     ]

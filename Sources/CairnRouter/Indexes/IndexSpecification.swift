@@ -34,7 +34,9 @@ struct IndexSpecification {
         guard isID || name != "_id_" else {
             throw QueryError(.badValue, "The index name '_id_' is reserved for the _id index")
         }
-        var descriptor = IndexDescriptor(id: IndexID(0), name: name, key: normalized)
+        let kind = IndexKinds.kind(of: normalized)
+        let (canonical, ownOptions) = try kind.canonical(normalized, specification)
+        var descriptor = IndexDescriptor(id: IndexID(0), name: name, key: canonical)
         var others = DocumentBuilder()
         for element in specification {
             switch element.name.string {
@@ -78,7 +80,12 @@ struct IndexSpecification {
             case "storageEngine":
                 guard element.type == .document else { throw Self.wrongType("storageEngine", "object", element.value) }
                 others.append(element: element)
-            case _ where ignoresUnknown: continue
+            case let option where kind.traits.options.contains(option): continue
+            case "weights":
+                throw QueryError(.cannotCreateIndex, "the field 'weights' can only be specified with text indexes")
+            // MongoDB lists these of any index, and passes over the other kinds' options.
+            case "default_language", "language_override", "bucketSize": others.append(element: element)
+            case let option where IndexKinds.options.contains(option) || ignoresUnknown: continue
             case let option:
                 throw QueryError(
                     .invalidIndexSpecificationOption,
@@ -87,6 +94,7 @@ struct IndexSpecification {
                 )
             }
         }
+        others.append(elementsOf: ownOptions)
         descriptor.options = others.finish()
         guard !isID else {
             // As `listIndexes` shows that of a clustered collection, and a dump has it.
@@ -115,11 +123,7 @@ struct IndexSpecification {
         var plain = DocumentBuilder()
         for element in key {
             let field = element.name.string
-            if let kind = element.value.stringValue {
-                if ["text", "2d", "2dsphere", "columnstore"].contains(kind) {
-                    throw QueryError(
-                        .commandNotSupported, "indexes of kind '\(kind)' are not supported by this version of Cairn")
-                }
+            if element.value.asString != nil {
                 plain.append(field, element.value)
                 continue
             }
@@ -160,24 +164,27 @@ struct IndexSpecification {
             try Filter(parsing: filter, context: context)
         }
         try filter?.checkPartialIndex()
-        let extractor = try IndexKeyExtractor(
-            pattern: descriptor.key, isSparse: descriptor.isSparse, partialFilter: filter,
-            wildcardProjection: descriptor.wildcardProjection)
+        _ = try IndexKeyExtractor(pattern: descriptor.key, options: descriptor.options)
         if descriptor.isSparse, filter != nil {
             throw QueryError(.cannotCreateIndex, "cannot mix 'partialFilterExpression' and 'sparse' options")
         }
-        if extractor.hashedField != nil, descriptor.refusesDuplicates {
-            throw QueryError(
-                ErrorCode(16764), "Currently hashed indexes cannot guarantee uniqueness. Use a regular index.")
-        }
-        if extractor.wildcard != nil {
-            for (isGiven, option) in [(descriptor.refusesDuplicates, "unique"), (descriptor.isSparse, "sparse")]
-            where isGiven {
-                throw QueryError(.cannotCreateIndex, "Index type 'wildcard' does not support the \(option) option")
-            }
-        }
+        try checkOptions(descriptor)
         if descriptor.expireAfterSeconds != nil {
             try checkExpiring(descriptor.key, ifWrong: .cannotCreateIndex)
+        }
+    }
+
+    /// Whether its kind takes its options, of which the collation may have come from the collection.
+    static func checkOptions(_ descriptor: IndexDescriptor) throws(QueryError) {
+        let isCollated = descriptor.collation != nil && descriptor.collation != simple
+        let given = [
+            ("unique", descriptor.refusesDuplicates), ("sparse", descriptor.isSparse), ("collation", isCollated),
+        ]
+        for case (let option, true) in given {
+            guard let code = descriptor.traits.refusedOptions[option] else { continue }
+            let advice = option == "collation" ? ": give it the collation {locale: 'simple'}" : ""
+            throw QueryError(
+                code, "Index type '\(descriptor.traits.name)' does not support the \(option) option\(advice)")
         }
     }
 
@@ -244,7 +251,9 @@ struct IndexSpecification {
                         + "are auto generated and can cause conflicts. Please refer to our documentation. Requested "
                         + "index: \(brief: wanted.document), existing index: \(brief: index.document)")
             }
-            guard index.expireAfterSeconds == wanted.expireAfterSeconds, index.preparesUnique == wanted.preparesUnique
+            guard index.expireAfterSeconds == wanted.expireAfterSeconds, index.preparesUnique == wanted.preparesUnique,
+                // Any version of an index serves.
+                index.traits.options.allSatisfy({ $0.hasSuffix("Version") || index.options[$0] == wanted.options[$0] })
             else {
                 throw QueryError(
                     .indexOptionsConflict,
@@ -255,6 +264,11 @@ struct IndexSpecification {
         }
         if let index = descriptor.indexes.first(where: { isSameIndex($0, wanted) }) {
             throw QueryError(.indexOptionsConflict, "Index already exists with a different name: \(index.name)")
+        }
+        if wanted.traits.name == "text", let index = descriptor.indexes.first(where: { $0.traits.name == "text" }) {
+            throw QueryError(
+                .cannotCreateIndex,
+                "only one text index per collection allowed, found existing text index '\(index.name)'")
         }
         return nil
     }

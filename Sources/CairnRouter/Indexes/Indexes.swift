@@ -38,7 +38,7 @@ package struct Indexes: CatalogClient {
             }
         }
         if wanted.contains(where: \.needsSafeguards) {
-            try await caller.require(.safeguards, for: "compound wildcard indexes and prepareUnique")
+            try await caller.require(.safeguards, for: "text, geo and compound wildcard indexes, and prepareUnique")
         }
         let rules = try await store.sharedRules(context)
         let needsOneGroup = wanted.contains(where: \.needsOneGroup)
@@ -157,6 +157,7 @@ package struct Indexes: CatalogClient {
                 throw QueryError(.cannotCreateIndex, "add index fails, too many indexes for \(current.namespace)")
             }
             index = IndexSpecification.resolved(index, in: new)
+            try IndexSpecification.checkOptions(index)
             indexes.append(new.add(index.underRules(collations: rules)))
         }
         return (new, indexes, needsOneGroup)

@@ -57,6 +57,7 @@ struct FindShape {
     private let sort: SortSpecification?
     var returnsKey = false
     var showsRecordID = false
+    private let hasMeasure: Bool
 
     /// The field in which a group sends the key of an index along.
     static let keyField = "$key"
@@ -65,8 +66,9 @@ struct FindShape {
     init(_ query: FindBody, in environment: QueryContext) throws(QueryError) {
         projection = try query.parsedProjection(in: environment)
         sort = try query.sortSpecification(environment.collation)
+        hasMeasure = query.keepsMeasure
         if let projection, projection.positionalPath != nil {
-            let filter = try Filter(parsing: query.filter, context: environment)
+            let filter = try Filter(query: query.filter, context: environment)
             self.filter = filter
         }
         returnsKey = query.returnsKey
@@ -83,8 +85,9 @@ struct FindShape {
             shaped = try projection.addingMetadata(
                 to: shaped, of: document, sort: sort, recordID: document[Self.recordIDField] ?? .null)
         } else {
-            return document
+            return hasMeasure ? Measure.removing(from: document) : document
         }
+        if hasMeasure { shaped = Measure.removing(from: shaped) }
         if showsRecordID, let id = document[Self.recordIDField] { shaped.set(Self.recordIDField, id) }
         return shaped
     }

@@ -107,16 +107,27 @@ extension FindBody {
 
     /// The query's mistakes, when there is no collection whose groups would find them.
     func check() throws(QueryError) {
-        _ = try Filter(parsing: filter, context: environment())
+        let measure = try Filter(query: filter, context: environment()).search?.measure
+        if let refusal = measure?.refusalWithoutCollection(isStage: false) { throw refusal }
         _ = try sortSpecification(try Collation.parse(given: collation))
         _ = try parsedProjection(in: environment())
     }
 
     func sortSpecification(_ collation: Collation?) throws(QueryError) -> SortSpecification? {
-        guard let sort else { return nil }
+        let measure = Measure(of: filter)
+        guard let sort else { return measure == .geoNearDistance ? .byDistance : nil }
         // See ``inNaturalOrder(of:)``.
         if sort["$natural"] != nil { return nil }
-        return try SortSpecification(parsing: sort, collation: collation)
+        return try SortSpecification(parsing: sort, collation: collation, measure: measure)
+    }
+
+    /// ``sortSpecification(_:)``, and what the filter's search tells of each document. Both take a look at all of it.
+    func order(
+        _ collation: Collation?, by work: Offloader, _ context: CommandContext
+    ) async throws(QueryError) -> (sort: SortSpecification?, measure: Measure?) {
+        try await work.offloadIfLong(reading: filter.byteCount, context) { () throws(QueryError) in
+            (try sortSpecification(collation), Measure(of: filter))
+        }
     }
 
     /// What the query's expressions see where the router evaluates them in the place of a group.
@@ -130,6 +141,8 @@ extension FindBody {
 
     func parsedProjection(in environment: QueryContext, allowsMetadata: Bool = true) throws(QueryError) -> Projection? {
         guard let projection else { return nil }
+        var environment = environment
+        environment.measure = Measure(of: filter)
         return try Projection(parsing: projection, context: environment, allowsMetadata: allowsMetadata)
     }
 

@@ -96,6 +96,7 @@ final class Pipelines: CatalogClient {
         }
         // No collection, no documents; what the pipeline makes of none is for the pipeline to say.
         let whole = if let parsed { parsed } else { try await parse(arguments, given, context) }
+        if let refusal = whole.searchMeasure?.refusalWithoutCollection(isStage: true) { throw refusal }
         return cursor(running: whole, named: name)
     }
 

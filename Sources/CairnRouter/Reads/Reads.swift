@@ -123,12 +123,13 @@ struct Reads: CatalogClient {
         var order: SortSpecification?
         var shape: FindShape?
         var isSorted = false
-        if isMerged, let sort = try query.sortSpecification(collation) {
+        if isMerged, case (let sort?, let measure) = try await given.order(collation, by: work, context) {
             order = try descriptor.mergeOrder(sortedBy: sort)
             let environment = given.environment(collation, nowMilliseconds: clock.wallMilliseconds)
-            let byteCount = given.projection.map { $0.byteCount + given.filter.byteCount } ?? 0
-            shape = try await work.offloadIfLong(reading: byteCount, context) { () throws(QueryError) in
-                try FindShape(given, in: environment)
+            let byteCount = given.byteCount
+            query.keepsMeasure = measure != nil
+            shape = try await work.offloadIfLong(reading: byteCount, context) { [query] () throws(QueryError) in
+                try FindShape(query, in: environment)
             }
             isSorted = true
             if shape?.projection?.hasMetadata == true { query.showsRecordID = !query.returnsKey }

@@ -47,7 +47,7 @@ struct DocumentSearch: CatalogClient {
     ) async throws(QueryError) -> Value {
         let named = try await work.offloadIfLong(reading: filter.byteCount, context) { () throws(QueryError) in
             let environment = QueryContext(variables: variables?.map { ($0.name.string, $0.value) } ?? [])
-            return try Filter(parsing: filter, context: environment).idEquality
+            return try Filter(query: filter, context: environment).idEquality
         }
         if let named { return named }
         if case .document(let update)? = update {
@@ -104,12 +104,12 @@ struct DocumentSearch: CatalogClient {
         confirming confirmations: [GroupCall], _ context: CommandContext
     ) async throws(QueryError) -> (chunk: ChunkReference, id: Value)? {
         let targets = try await work.targets(for: change.filter, in: descriptor, collation, context)
-        let sort = try change.sort?.unlessEmpty.map { (sort) throws(QueryError) in
-            try SortSpecification(parsing: sort, collation: collation)
-        }
+        var body = FindBody(filter: change.filter, first: 1)
+        (body.sort, body.hint) = (change.sort?.unlessEmpty, change.hint)
+        let sort = try await body.order(collation, by: work, context).sort
         let order = try descriptor.mergeOrder(sortedBy: sort)
-        var body = FindBody(filter: change.filter, projection: change.sort == nil ? ["_id": 1] : nil, first: 1)
-        (body.sort, body.hint, body.isRanked) = (change.sort, change.hint, order.ranksTies)
+        if sort == nil { body.projection = ["_id": 1] }
+        (body.isRanked, body.keepsMeasure) = (order.ranksTies, order.needsMeasure)
         (body.collation, body.variables) = (change.collation, change.variables)
         let calls = await work.calls(.find, body, to: targets, of: descriptor)
         let replies = try await caller.ask(calls + confirmations, context).replies()

@@ -81,7 +81,7 @@ final class StatementWriter: CatalogClient {
     ) throws(QueryError) {
         var context = QueryContext(variables: variables?.map { ($0.name.string, $0.value) } ?? [])
         context.collation = try Collation.parse(given: statement.collation)
-        _ = try Filter(parsing: statement.filter, context: context)
+        _ = try Filter(query: statement.filter, context: context)
         guard operation == .update, let change = statement.document["u"] else { return }
         if let constants = statement.document["c"]?.asDocument {
             context.variables += constants.map { ($0.name.string, $0.value) }

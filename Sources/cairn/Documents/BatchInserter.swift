@@ -14,6 +14,9 @@ struct BatchInserter: Sendable {
         // An index's key is ambiguous, is an array under a hash or beside a wildcard, or is too long.
         ErrorCode(rawValue: 16746), ErrorCode(rawValue: 16766), ErrorCode(rawValue: 7_246_301),
         ErrorCode(rawValue: 17280),
+        // A text index does not know the document's language, or a geo index cannot place it.
+        ErrorCode(rawValue: 17261), ErrorCode(rawValue: 17262), ErrorCode(rawValue: 16755), ErrorCode(rawValue: 16804),
+        ErrorCode(rawValue: 13026), ErrorCode(rawValue: 13027), ErrorCode(rawValue: 13068),
     ]
 
     let collection: Collection<Document>

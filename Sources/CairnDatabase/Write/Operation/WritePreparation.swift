@@ -224,8 +224,7 @@ struct WritePreparation: Sendable {
         }
         var context = context
         context.collation = arguments.collation(in: collection)
-        let filter = arguments.filter.isEmpty ? .all : try Filter(parsing: arguments.filter, context: context)
-        let sort = try arguments.sort.map { try SortSpecification(parsing: $0, collation: context.collation) }
+        let (filter, sort) = (try collection.filter(arguments.filter, context), try arguments.order(context.collation))
         try search.add(index, filter, sort: sort, hint: arguments.hint, collation: context.collation)
         return nil
     }

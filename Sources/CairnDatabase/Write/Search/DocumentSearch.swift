@@ -34,6 +34,7 @@ struct DocumentSearch {
         _ filter: Filter, _ sort: SortSpecification?, hint: Value?, record: Value?, _ collation: Collation?,
         _ write: inout WriteOperation
     ) throws -> WriteStep<Match?> {
+        let sort = filter.order(given: sort)
         // The rounds of an earlier statement say nothing about this one's search.
         let isBehindPreparation = statement > write.prepared?.preparedFrom ?? 0
         if record == nil, let found = write.prepared?.found[statement] {

@@ -41,7 +41,7 @@ struct StatementSearch {
     mutating func add(
         _ index: Int, _ filter: Filter, sort: SortSpecification?, hint: Value?, collation: Collation?
     ) throws {
-        let (isRepeated, before) = (repeated?.index == index, effort)
+        let (isRepeated, before, sort) = (repeated?.index == index, effort, filter.order(given: sort))
         let order = sort.flatMap { $0.isEmpty ? nil : $0 }
         if isRepeated, let recent = repeated?.recent {
             // A new search meets the same error, and knows what to make of it.

@@ -23,7 +23,7 @@ struct DeleteStatement {
         collation = find.collation(in: collection)
         var context = context
         context.collation = collation
-        filter = find.filter.isEmpty ? .all : try Filter(parsing: find.filter, context: context)
+        filter = try collection.filter(find.filter, context)
     }
 }
 

@@ -45,15 +45,20 @@ struct FindAndModify {
     }
 
     private mutating func parseArguments(_ write: inout WriteOperation) throws -> WriteNeed? {
-        let context = context
+        let (context, filter) = (context, arguments.filter)
+        @Sendable func measure(for text: Document) -> Measure? { Measure.isAsked(by: text) ? Measure(of: filter) : nil }
         if let text = arguments.sort, !text.isEmpty {
             let step = try parse(\.sort, text, &write) {
-                try SortSpecification(parsing: text, collation: context.collation)
+                try SortSpecification(parsing: text, collation: context.collation, measure: measure(for: text))
             }
             if let need = step.need(orUse: { sort = $0 }) { return need }
         }
         if let text = arguments.projection, !text.isEmpty {
-            let step = try parse(\.projection, text, &write) { try Projection(parsing: text, context: context) }
+            let step = try parse(\.projection, text, &write) {
+                var context = context
+                context.measure = measure(for: text)
+                return try Projection(parsing: text, context: context)
+            }
             if let need = step.need(orUse: { projection = $0 }) { return need }
         }
         if isRemove, body["update"] != nil {
@@ -90,7 +95,7 @@ struct FindAndModify {
     private func remove(_ result: inout StatementResult, _ write: inout WriteOperation) throws -> WriteNeed? {
         var filter = Filter.all
         if case let (text, context) = (arguments.filter, context), !text.isEmpty {
-            let step = try parse(\.filter, text, &write) { try Filter(parsing: text, context: context) }
+            let step = try parse(\.filter, text, &write) { [collection] in try collection.filter(text, context) }
             if let need = step.need(orUse: { filter = $0 }) { return need }
         }
         return try find(filter, &write).need(orThen: { match in
@@ -146,9 +151,9 @@ struct FindAndModify {
     }
 
     private static func project(_ document: Document, _ projection: Projection, _ filter: Filter) throws -> Document {
-        var index: Int?
-        if let path = projection.positionalPath { index = try filter.matchedArrayIndex(in: document, arrayPath: path) }
-        let answer = try projection.apply(document, matchedIndex: index)
+        let isMeasured = filter.search != nil && Measure.isAsked(by: projection.source)
+        var answer = try projection.apply(isMeasured ? filter.measuring(document) : document, matchedBy: filter)
+        if isMeasured { answer = Measure.removing(from: answer) }
         try Pipeline.checkAnswer(answer)
         return answer
     }

@@ -30,7 +30,7 @@ struct UpdateStatement {
         if let constants = document["c"]?.asDocument {
             context.variables += constants.map { ($0.name.string, $0.value) }
         }
-        filter = find.filter.isEmpty ? .all : try Filter(parsing: find.filter, context: context)
+        filter = try collection.filter(find.filter, context)
         guard let change = document[updateName] else {
             throw QueryError(
                 .missingRequiredField, "BSON field 'update.updates.\(updateName)' is missing but a required field")
@@ -56,7 +56,7 @@ struct UpdateStatement {
         if isUpsert, supplied == nil, filter.hasExpression {
             throw QueryError(.queryFeatureNotAllowed, "$expr is not allowed in the query predicate for an upsert")
         }
-        sort = try find.sort.map { [collation] in try SortSpecification(parsing: $0, collation: collation) }
+        sort = try find.order(collation)
         if isMulti, sort != nil {
             throw QueryError(.failedToParse, "Cannot specify sort with multi=true")
         }

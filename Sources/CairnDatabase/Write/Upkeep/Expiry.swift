@@ -22,8 +22,7 @@ struct Expiry {
         guard let id = asked.index, let before = asked.beforeMilliseconds
         else { throw QueryError(.failedToParse, "expireDocuments needs an index and a date") }
         guard let index = collection.index(id), index.isReady, index.isMaintained,
-            index.descriptor.expireAfterSeconds != nil, index.paths.count == 1, index.extractor.wildcard == nil,
-            index.extractor.hashedField == nil
+            index.descriptor.expireAfterSeconds != nil, index.paths.count == 1, index.extractor.holdsValuesOnly
         else { return nil }
         self.collection = collection
         self.index = index

@@ -1,0 +1,72 @@
+import CairnBSON
+import CairnQuery
+
+/// An access path by which an index of words or places leads to documents, each once and with its `Measure`.
+protocol IndexSearch: Sendable {
+    var index: IndexState { get }
+    /// What its documents still have to satisfy; nil for nothing.
+    var residual: Filter? { get }
+    var order: SearchOrder { get }
+    /// The keys beyond which it reads nothing.
+    var ranges: [KeyRange] { get }
+    /// What `explain` calls it, and tells of it.
+    var stage: (name: String, fields: [(String, Value)]) { get }
+
+    func open(in view: ReadView) -> any SearchCursor
+}
+
+/// How the hits of a search follow each other. Those of equal measure come in the order of their records.
+enum SearchOrder {
+    case byRecord, lowestFirst, highestFirst
+}
+
+struct SearchHit {
+    /// Head and `_id` of the record (``KeySpace``).
+    let record: ArraySlice<UInt8>
+    /// Not negative.
+    let measure: Double
+}
+
+/// A search that is under way.
+protocol SearchCursor: AnyObject {
+    func next() throws -> SearchHit?
+    /// Goes on without the view's limit.
+    func allowDisk()
+
+    var keysExamined: Int { get }
+    var heldBytes: Int { get }
+}
+
+/// The hits of a search as a ``RecordSource`` takes entries: `measure ‖ record`, with bytes that rise as they come.
+final class SearchWalk {
+    let index: IndexState
+    let cursor: any SearchCursor
+    private let order: SearchOrder
+    private let records: [UInt8]
+
+    init(_ search: any IndexSearch, in view: ReadView) {
+        (index, cursor, order) = (search.index, search.open(in: view), search.order)
+        records = KeySpace.prefix(KeySpace.collection(startingKey: index.prefix), .records)
+    }
+
+    func next() throws -> (record: [UInt8], entry: [UInt8])? {
+        try cursor.next().map { (records + $0.record, rising($0.measure.storedBytes) + $0.record) }
+    }
+
+    func measure(of entry: ArraySlice<UInt8>) -> Double? { Double(stored: rising(Array(entry.prefix(8)))[...]) }
+
+    /// The bytes of an entry by which it has its place in the walk.
+    func order(of entry: ArraySlice<UInt8>) -> ArraySlice<UInt8> { order == .byRecord ? entry.dropFirst(8) : entry }
+
+    private func rising(_ bytes: [UInt8]) -> [UInt8] { order == .highestFirst ? bytes.map { ~$0 } : bytes }
+}
+
+extension IndexState {
+    var dangling: DatabaseError {
+        DatabaseError(.corruption, "an entry of index \(descriptor.name) points to a document that is not there")
+    }
+
+    var undecodable: DatabaseError {
+        DatabaseError(.corruption, "an entry of index \(descriptor.name) does not decode")
+    }
+}
