@@ -149,6 +149,14 @@ def test_the_nearest_come_first_over_the_date_line_and_at_a_pole(collection, spo
     assert "GEO_NEAR_2DSPHERE" in str(explained) and explained["executionStats"]["totalDocsExamined"] <= 6 * 5
 
 
+def test_the_nearest_of_several_pairs_counts(collection):
+    collection.create_index([("at", "2d")])
+    places = [{"only": [0, 1]}, [[9, 9], [0, 2]], {"home": [9, 9], "work": [0, 3]}]
+    collection.insert_many({"at": at} for at in places)
+    stage = {"$geoNear": {"near": [0, 0], "distanceField": "d", "includeLocs": "pair"}}
+    assert [(found["d"], found["pair"]) for found in collection.aggregate([stage])] == [(n, [0, n]) for n in (1, 2, 3)]
+
+
 def searchable(collection, count=20):
     collection.create_index([("a", "text")])
     collection.create_index([("at", "2dsphere")])

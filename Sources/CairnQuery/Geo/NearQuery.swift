@@ -100,8 +100,8 @@ package struct NearQuery: Sendable {
             return true
         }
         for value in path?.leaves(in: document) ?? [] where try !consider(value) {
-            // A `2d` index takes a list of pairs.
-            for element in value.asArray ?? [] { _ = try consider(element) }
+            // A `2d` index takes an array or a document of pairs.
+            for element in value.container ?? Document() { _ = try consider(element.value) }
         }
         return best
     }

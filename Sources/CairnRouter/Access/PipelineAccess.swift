@@ -10,8 +10,7 @@ struct PipelineAccess {
     /// Stages that look at nothing but the documents that come to them.
     static let plainStages: Set<BSONString> = [
         "$addFields", "$bucket", "$bucketAuto", "$count", "$densify", "$fill", "$geoNear", "$group", "$limit", "$match",
-        "$project",
-        "$redact", "$replaceRoot", "$replaceWith", "$sample", "$set", "$setWindowFields", "$skip", "$sort",
+        "$project", "$redact", "$replaceRoot", "$replaceWith", "$sample", "$set", "$setWindowFields", "$skip", "$sort",
         "$sortByCount", "$unset", "$unwind",
     ]
     /// Stages that make the documents themselves, so the collection is not read.
