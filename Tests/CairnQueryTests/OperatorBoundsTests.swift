@@ -10,7 +10,8 @@ import Testing
 /// Memory is what the kernel says of a process that does nothing else, so it does not rest on the operators' own count.
 @Suite struct OperatorBoundsTests {
     @Test func everyOperatorHasOperandsHereThatItTakes() {
-        let untried = ExpressionOperators.table.keys.filter { Trial.all(of: $0).isEmpty }
+        // `$meta` takes a name and no operand, and only behind a search.
+        let untried = ExpressionOperators.table.keys.filter { $0 != "$meta" && Trial.all(of: $0).isEmpty }
         #expect(Set(untried) == Set(ExpressionOperators.refused.keys), "give a new operator a shape in `Trial.shapes`")
     }
 

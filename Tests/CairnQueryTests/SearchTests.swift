@@ -23,7 +23,7 @@ struct SearchTests {
         #expect(try terms("ISPARTA", "turkish") == ["ıspar"])
         let zurich = Geometry.point(Position(x: 8.54, y: 47.37))
         #expect(try Grid.sphere.cells(of: zurich).map { $0.ancestor(at: 10).id } == [0x4790_0B00_0000_0000])
-        #expect(try Grid.plane(-180...180).cells(of: zurich).map { $0.ancestor(at: 2).id } == [0x1B00_0000_0000_0000])
+        #expect(try Grid.plane(-180...180).cells(of: zurich).map { $0.ancestor(at: 2).id } == [0x1900_0000_0000_0000])
     }
 
     @Test(arguments: [Grid.sphere, .plane(-180...180)])

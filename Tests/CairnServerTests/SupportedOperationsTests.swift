@@ -178,7 +178,8 @@ struct SupportedOperationsTests {
     private static func filter(_ name: String) -> Support {
         let isTop = ["$and", "$or", "$nor", "$expr", "$jsonSchema", "$comment", "$sampleRate", "$text", "$where"]
             .contains(name)
-        return judge(unknown: { $0.message.hasPrefix("unknown") }) { (operand) throws(QueryError) in
+        return judge(unknown: { $0.message.hasPrefix("unknown") && $0.message.contains("operator") }) {
+            (operand) throws(QueryError) in
             let condition = Document([(name, operand)])
             _ = try Filter(query: isTop ? condition : ["f": .document(condition)], context: QueryContext())
         }

@@ -83,6 +83,8 @@ def test_the_first_format_is_restored(single, shell, tmp_path):
     client.today.people.delete_one({"_id": 2})
     client.today.people.update_one({"_id": 3}, {"$push": {"tags": "archived"}})
     client.today.empty.rename("renamed")
+    # Its release had no text or geo index.
+    client.today.huts.drop()
     # Its collections had the order of `_id`.
     assert contents(client.then, in_order=False) == contents(client.today, in_order=False)
 

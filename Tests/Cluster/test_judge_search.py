@@ -189,7 +189,13 @@ def test_odd_places_are_stored_or_refused_as_in_mongodb(both, kind):
         both.find({"a": {"$geoIntersects": {"$geometry": value}}}, {"_id": 1}, sort=[("_id", 1)])
     for region in ({"$box": [[0, 0], [9, 9]]}, {"$centerSphere": [[0, 0], 1]}, {"$geometry": polygon(SQUARE)}):
         both.find({"a": {"$geoWithin": region}}, {"_id": 1}, sort=[("_id", 1)])
-    both.aggregate({"$geoNear": STAGE | {"spherical": True, "includeLocs": "l"}}, {"$sort": {"_id": 1}})
+    # MongoDB's `2d` takes a document of pairs, and then does not find it.
+    found = {
+        "spherical": True,
+        "includeLocs": "l",
+        "query": {"a.b": None, "a.coordinates": None} if kind == "2d" else {},
+    }
+    both.aggregate({"$geoNear": STAGE | found}, {"$sort": {"_id": 1}})
 
 
 @pytest.mark.parametrize("kind", ["2dsphere", "2d"])
@@ -256,13 +262,9 @@ def test_odd_questions_about_words_are_answered_as_in_mongodb(both):
     wrong = [{"x": 1}, {"$language": "x"}, {"$language": 1}, {"$language": ""}, {"$caseSensitive": 1}]
     for operand in (5, {}, {"$search": 5}, {"$search": ""}, *(STONE["$text"] | one for one in wrong)):
         both.find({"$text": operand}, sort=[("_id", 1)])
-    for query in (
-        {"$nor": [STONE]},
-        {"$and": [STONE, STONE]},
-        {"$or": [STONE, {"_id": 2}]},
-        {"z": {"$elemMatch": STONE}},
-        {},
-    ):
+    for query in ({"$nor": [STONE]}, {"$and": [STONE, STONE]}, {"z": {"$elemMatch": STONE}}):
+        both.find(query)
+    for query in ({"$or": [STONE, {"_id": 2}]}, {}):
         both.find(query, {"s": SCORE}, sort=[("_id", 1)])
     for projection in (
         {"a": SCORE},

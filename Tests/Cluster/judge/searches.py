@@ -6,7 +6,7 @@ import random
 WORDS = {
     "english": "the a and of don't it's Stone stones stony rolling Rolled rolls granite cairn's Cairns generous "
     "generation skies sky naïve Café café cafes résumé x_y 42 3.14 well-known U.S.A.",
-    "german": "der die und Stein Steine Steinen Straße STRASSE Häuser Haus über größer Größe läuft laufen",
+    "german": "der die und Stein Steine Steinen Straße STRASSE Bäume Baum über größer Größe läuft laufen",
     "french": "le la les l'eau d'été été pierre pierres Château châteaux mangé manger continuellement œuvre",
     "spanish": "el los y piedra piedras Niño niños canción canciones corriendo correr más",
     "russian": "и в не камень Камни камнем бежать бежал красивая красивый йод",
