@@ -1,7 +1,7 @@
 import CairnBSON
 import CairnQuery
 
-/// Chooses the index that answers a `$text` or a `$near`. Neither is ever answered without one.
+/// Chooses the index that answers a `$text` or a `$near`. Both are refused where the collection has none for them.
 struct SearchPlanner {
     let planner: Planner
 

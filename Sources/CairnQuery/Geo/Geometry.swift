@@ -40,7 +40,7 @@ enum Geometry: Sendable {
 /// Points, lines and polygons on the globe, or a cap of it. Their edges are arcs of great circles.
 @safe
 final class SphereShape: Sendable {
-    // Safe: it is not changed after `init`, and S2 lets any number of threads ask it.
+    // Safety: the shape is not changed after `init`, and S2 lets any number of threads call its const methods.
     private nonisolated(unsafe) let handle: OpaquePointer
     private let vertexCount: Int
     private let partCount: Int

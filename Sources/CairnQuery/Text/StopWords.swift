@@ -1,8 +1,8 @@
 /// The words that `$text` leaves out, by language.
 ///
-/// They are from the lists of the PyPI packages `stop-words` (© 2014 Alireza Savand and contributors, BSD 3-Clause
-/// licence) and `stopwordsiso` (the Stopwords ISO collection, MIT licence). Of these, it has the words that MongoDB 8.0
-/// leaves out. A change needs new ``IndexTraits/rules``.
+/// They are from the lists of the PyPI packages `stop-words` (© 2014 Alireza Savand and contributors, BSD
+/// 3-Clause licence) and `stopwordsiso` (the Stopwords ISO collection, MIT licence). Of these, it has the words that
+/// MongoDB 8.0 leaves out. A change needs new ``IndexTraits/rules``.
 enum StopWords {
     static let lists: [String: String] = [
         "danish": """
