@@ -1,4 +1,4 @@
-"""Text and geo indexes beside writers, transactions, moves and renames.
+"""Text and geo indexes beside writers, transactions, moves, renames and changes of leaders.
 
 `test_judge_search.py` compares answers with MongoDB's. Here they are compared with what needs no index."""
 
@@ -216,6 +216,21 @@ def test_long_texts_and_large_shapes_are_indexed_away_from_the_loop(collection):
     for query in (nested, {"at": {"$geoIntersects": {"$geometry": circle}}}, near([61, 11])):
         assert ids(collection.find(query, {"_id": 1}, limit=1)) == ["large"]
     assert collection.delete_many(words("w7")).deleted_count == 1 and is_valid(collection)
+
+
+def test_a_new_leader_finds_and_removes_the_entries_that_a_killed_one_made(cluster, db):
+    collection, places = db.create_collection("c", placement="spread"), Places(5)
+    searchable(collection)
+    collection.insert_many({"_id": f"shape {n}", "a": "Sands of the café", "at": places.geometry()} for n in range(60))
+    nearest = ids(collection.find(near([0, 0])))
+    leaders = list(cluster.wait_for_leaders().values())
+    killed = max(leaders, key=leaders.count)
+    cluster.run("kill", str(killed))
+    cluster.wait_for_leaders(among=[node for node in (1, 2, 3) if node != killed])
+    survivor = cluster.node(killed % 3 + 1)[db.name].c
+    assert ids(survivor.find(near([0, 0]))) == nearest
+    assert survivor.delete_many(words("sand")).deleted_count == 60
+    assert ids(survivor.find(near([0, 0]))) == list(range(20)) and is_valid(survivor)
 
 
 def test_indexes_are_built_beside_a_writer_and_follow_a_move_and_a_rename(db):
