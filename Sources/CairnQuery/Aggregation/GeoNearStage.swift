@@ -32,6 +32,10 @@ struct GeoNearStage {
         for (name, code) in [("near", 5_860_400 as Int32), ("distanceField", 25278)] where !options.contains(name) {
             throw QueryError(ErrorCode(code), "$geoNear requires a '\(name)' argument")
         }
+        // They become names of fields in other stages.
+        for case let path? in [options["distanceField"]?.stringValue, options["includeLocs"]?.stringValue] {
+            _ = try ExpressionParser.fieldPath(path)
+        }
         self.options = options
     }
 

@@ -49,6 +49,8 @@ struct RankFusion {
         }
         try DeclaredField.Kind.list(.object).check(input.value, as: "$rankFusion.input.pipelines.\(input.name)")
         let stages = input.value.oneOrMany.compactMap(\.asDocument)
+        // The ranks go by its `distanceField`, which has to be a path.
+        for case let options? in stages.map({ $0["$geoNear"] }) { _ = try GeoNearStage(options) }
         // Stages that do not exist are left to the parser.
         let names = stages.compactMap(\.first?.name).filter { Pipeline.stageNames.contains($0.string) }
         if let other = names.first(where: { !selectingStages.contains($0) }) {
