@@ -130,6 +130,22 @@ import Testing
         #expect(try conclude(try deferred(group.request(.count, ["query": [:]]))).body["n"] == .int64(Int64(count)))
     }
 
+    @Test func aShapeThatKeepsOutgrowingTheLoopIsTriedThereLessOften() throws {
+        group.options.documentsReadAtOnce = 50
+        try reopenCold()
+        _ = try group.find([:])
+        func isInline(_ body: Document) throws -> Bool {
+            guard case .deferred(let read) = evaluate(group.request(.find, body)).outcome else { return true }
+            #expect(try conclude(read).documents.count == body["limit"]?.intExactly)
+            return false
+        }
+        for _ in 0..<4 { #expect(try !isInline(["filter": [:], "limit": 100])) }
+        #expect(try isInline(["filter": [:], "limit": 1, "skip": 1]), "other shapes are not held up")
+        // Of four reads three were tried, so the next three are not.
+        let short = try (0..<5).map { _ in try isInline(["filter": [:], "limit": 1]) }
+        #expect(short == [false, false, false, true, true])
+    }
+
     @Test func F11_aSortOfFewLongDocumentsIsDeferredEvenWhenTheyAreInMemory() throws {
         let long = Value(String(repeating: "x", count: 100_000))
         for id in 1_000..<1_040 { try group.insert(["_id": Value(id), "a": Value(id), "long": long]) }

@@ -111,8 +111,9 @@ final class CollectionState: Sendable {
     let cappedLimits: CappedLimits?
     /// Of lookups by `_id`.
     let idUse: IndexUse
-    /// Begins anew with each descriptor.
+    /// These two begin anew with each descriptor.
     let planCache: PlanCache
+    let inlineAttempts: InlineAttempts
     let indexKeys: [Document]
     private let textIndex: TextIndex?
     /// True while statements that write have to wait for the rebuild of a unique index.
@@ -121,6 +122,7 @@ final class CollectionState: Sendable {
     var id: CollectionID { descriptor.id }
     var epoch: UInt64 { descriptor.epoch }
     var hasBirths: Bool { descriptor.layout == .byBirth }
+    var isTimeSeries: Bool { descriptor.options.contains("timeseries") }
 
     /// - Parameters:
     ///   - flags: of each index as the group has stored them.
@@ -135,7 +137,7 @@ final class CollectionState: Sendable {
         collation = try descriptor.options["collation"]?.asDocument.flatMap { try Collation.parse($0) }
         validation = DocumentValidation(options: descriptor.options, collation: collation)
         cappedLimits = descriptor.cappedLimits
-        planCache = PlanCache()
+        (planCache, inlineAttempts) = (PlanCache(), InlineAttempts())
         indexKeys = descriptor.indexes.map(\.key)
         indexes = try descriptor.indexes.map { index in
             let flags = flags[index.id] ?? []
@@ -164,7 +166,7 @@ final class CollectionState: Sendable {
         collation = collection.collation
         cappedLimits = collection.cappedLimits
         idUse = collection.idUse
-        planCache = collection.planCache
+        (planCache, inlineAttempts) = (collection.planCache, collection.inlineAttempts)
         (indexKeys, textIndex) = (collection.indexKeys, collection.textIndex)
         self.indexes = indexes
         awaitsRebuild = indexes.contains(where: \.holdsUpWrites)

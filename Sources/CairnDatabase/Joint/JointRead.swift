@@ -43,7 +43,7 @@ public struct JointRead: Sendable {
     /// - Returns: nil when it is not: then ``run(isOverdue:)`` does it.
     public func runBriefly() -> GroupAnswer? {
         do {
-            guard let result = try query.runInMemory() else { return nil }
+            guard query.takesInlineAttempt(), let result = try query.runInMemory() else { return nil }
             return Self.answer(result)
         } catch {
             noteDamage(error)

@@ -78,8 +78,7 @@ extension GroupDatabase {
             query.settled = evaluator?.settledVersion(nowMilliseconds: context.nowMilliseconds)
         }
         if mode == .any { return answer(try reply(to: query, with: query.run())) }
-        let isTriedFirst =
-            !request.operation.scansEverything && request.body.byteCount <= options.argumentBytesAtOnce
+        let isTriedFirst = query.takesInlineAttempt()
         if isTriedFirst, let result = try query.runInMemory() {
             return answer(try reply(to: query, with: result))
         }

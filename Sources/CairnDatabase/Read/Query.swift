@@ -107,6 +107,12 @@ struct Query: Sendable {
         for part in parts { plan.access.noteUse(of: part.collection, now: context.nowMilliseconds) }
     }
 
+    /// Whether to try ``runInMemory()`` first. To be asked once.
+    func takesInlineAttempt() -> Bool {
+        !request.operation.scansEverything && request.body.byteCount <= options.argumentBytesAtOnce
+            && collection.inlineAttempts.allows(request)
+    }
+
     /// What the query finds in memory, among few documents and with few steps; nil if that is not enough.
     func runInMemory() throws -> QueryResult? {
         let meter = WorkMeter(steps: options.stepsAtOnce)
@@ -114,8 +120,11 @@ struct Query: Sendable {
             var limited = self
             limited.documentsMax = options.documentsReadAtOnce
             let found = try meter.run { () throws in try limited.run() }
+            collection.inlineAttempts.note(request, fitted: !meter.isSpent)
             return meter.isSpent ? nil : found
         } catch  where meter.isSpent || ReadLimit.isReached(error) {
+            // A block that was missing is in memory for the next one.
+            if !(error is StorageError) { collection.inlineAttempts.note(request, fitted: false) }
             return nil
         }
     }

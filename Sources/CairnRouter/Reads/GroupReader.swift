@@ -100,7 +100,7 @@ final class GroupReader: RouterPart {
             cancellation?.action = nil
             do throws(QueryError) {
                 let (documents, outcome) = try result.jointOutcome()
-                if outcome == .nodeFailed { memory.joint.doubt(now: clock.nanoseconds) }
+                memory.note(outcome, ofJoint: request, now: clock.nanoseconds)
                 guard outcome == .answered else { throw .stale }
                 completion(
                     .reply(Reply.cursor(id: 0, namespace: namespace.description, batch: documents, isFirst: true)))

@@ -4,7 +4,18 @@ import CairnProtocol
 /// What a router has learned from earlier reads about the ways that are worth a try; see ``ReadRoute``.
 struct ReadMemory {
     var joint = JointReads()
-    var settled = SettledScans()
+    /// Joint reads fail where they turn out too long.
+    var short = AttemptBackoff<ReadShape>()
+    /// Reads of several groups without an agreed version fail where the groups' moments differ.
+    var settled = AttemptBackoff<CollectionID>()
+
+    mutating func note(_ outcome: ReadRoute.Outcome, ofJoint request: GroupRequest, now: UInt64) {
+        switch outcome {
+        case .nodeFailed: joint.doubt(now: now)
+        case .answered, .tooLong: short.note(succeeded: outcome == .answered, ReadShape(request))
+        case .refused, .momentsDiffer, .quotasTooSmall: break
+        }
+    }
 }
 
 /// Which node is asked for several groups together, and when none is.
@@ -40,37 +51,5 @@ struct JointReads {
             }
         choice = (layout.version, groups, node)
         return node
-    }
-}
-
-/// Where it is worth a try to read several groups without an agreement on the version.
-struct SettledScans {
-    private struct Misses {
-        /// How often in a row it failed.
-        var count: Int
-        /// How many scans go by before the next try.
-        var pause: Int
-    }
-
-    private var misses: [CollectionID: Misses] = [:]
-    private static let collectionsMax = 1_000
-    private static let pauseMax = 64
-
-    /// Whether the next scan of the collection is to be tried so. Counts it.
-    mutating func mayTry(_ collection: CollectionID) -> Bool {
-        guard let pause = misses[collection]?.pause, pause > 0 else { return true }
-        misses[collection]!.pause = pause - 1
-        return false
-    }
-
-    mutating func note(_ succeeded: Bool, _ collection: CollectionID) {
-        if succeeded {
-            if !misses.isEmpty { misses[collection] = nil }
-            return
-        }
-        if misses.count >= Self.collectionsMax { misses = [:] }
-        let count = min((misses[collection]?.count ?? 0) + 1, 16)
-        // Once may be for want of a promise, which comes with the agreement.
-        misses[collection] = Misses(count: count, pause: min(1 << (count - 1), Self.pauseMax) - 1)
     }
 }

@@ -80,9 +80,9 @@ struct ReadRoute {
         for request: GroupRequest, in surroundings: Surroundings, now: UInt64, _ memory: inout ReadMemory,
         random: () -> UInt64
     ) -> NodeID? {
-        guard surroundings.readsJointly, request.groups.count > 1, memory.joint.mayTry(now: now) else {
-            return nil
-        }
+        guard surroundings.readsJointly, request.groups.count > 1, memory.joint.mayTry(now: now),
+            memory.short.allows(ReadShape(request))
+        else { return nil }
         return memory.joint.node(
             with: request.groups, in: surroundings.layout, own: surroundings.ownNode, random: random)
     }
@@ -91,10 +91,10 @@ struct ReadRoute {
     mutating func note(_ outcome: Outcome, now: UInt64, _ memory: inout ReadMemory) {
         switch way {
         case .joint:
-            if outcome == .nodeFailed { memory.joint.doubt(now: now) }
+            if let request = read.jointRequest { memory.note(outcome, ofJoint: request, now: now) }
             if outcome != .answered { way = .each(firstMoment(&memory), usesQuota: read.hasQuota) }
         case .each(let moment, let usesQuota):
-            if moment == .settled { memory.settled.note(outcome != .momentsDiffer, read.collection) }
+            if moment == .settled { memory.settled.note(succeeded: outcome != .momentsDiffer, read.collection) }
             if outcome == .momentsDiffer { way = .each(.agreed, usesQuota: usesQuota) }
             if outcome == .quotasTooSmall { way = .each(firstMoment(&memory), usesQuota: false) }
         }
@@ -109,6 +109,6 @@ struct ReadRoute {
     private func firstMoment(_ memory: inout ReadMemory) -> Moment {
         if read.hasVersion { return .given }
         guard read.chunkCount > 1 else { return .newest }
-        return memory.settled.mayTry(read.collection) ? .settled : .agreed
+        return memory.settled.allows(read.collection) ? .settled : .agreed
     }
 }
