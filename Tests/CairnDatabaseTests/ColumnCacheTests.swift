@@ -100,8 +100,12 @@ import Testing
         ]
         let input = pick(inputs)
         let accumulator = pick(["$sum", "$avg", "$min", "$max", "$first", "$last", "$push", "$addToSet"])
+        let keys: [Value] = [
+            .null, field(), ["u": field(), "v": field()], ["$type": field()],
+            ["u": ["$type": field()], "v": [field(), 1, ["$ifNull": [field(), 1.0]]]],
+        ]
         let group: Document = [
-            "_id": pick([.null, field(), ["u": field(), "v": field()], ["$type": field()]]), "n": ["$sum": 1],
+            "_id": pick(keys), "n": ["$sum": 1],
             "r": .document(Document([(accumulator, input)])),
             "t": ["$topN": ["n": 2, "sortBy": .document(Document([(path(), Value.int32(1))])), "output": field()]],
         ]

@@ -150,7 +150,7 @@ final class GroupRunner: BlockingRunner {
     func take(_ batch: ColumnBatch) throws(QueryError) {
         guard let batchColumns else { preconditionFailure("no plan gives batches to this stage") }
         let keys = try ClassValues(batchColumns.id, in: batch)
-        let groups = keys.classes
+        let groups = try keys.classesOfEqualKeys()
         var known = [Int](repeating: -1, count: groups.count)
         func place(ofRow row: Int) throws(QueryError) -> Int {
             if known[groups[row]] < 0 {
@@ -171,7 +171,7 @@ final class GroupRunner: BlockingRunner {
         for (index, column) in specification.accumulators.enumerated() {
             let values = try ClassValues(batchColumns.inputs[index], in: batch)
             let additions =
-                column.isOrderless ? groups.members(dividedBy: values.classes) : batch.rows.map { (Int($0), 1) }
+                column.isOrderless ? groups.divided(by: values.classes).members : batch.rows.map { (Int($0), 1) }
             for (row, times) in additions {
                 try WorkMeter.count()
                 let group = try place(ofRow: row)

@@ -91,11 +91,18 @@ struct RowClasses {
         return firsts.map { ($0, Int(counts[self[$0]])) }
     }
 
-    /// As ``members`` for the rows that are in one class here and in one of `other`.
-    func members(dividedBy other: RowClasses) -> [(row: Int, count: Int)] {
+    /// The rows that are in one class here and in one of `other`.
+    func divided(by other: RowClasses) -> RowClasses {
         var both = self
         both.divide(by: other.codes, count: other.count)
-        return both.members
+        return both
+    }
+
+    /// - Parameter successors: for each class, that with which it is united; itself if it stays.
+    func merged(into successors: [UInt16]) -> RowClasses {
+        var fewer = self
+        for row in rows { fewer.codes[Int(row)] = successors[self[Int(row)]] }
+        return fewer
     }
 
     /// A document that has of the row what the columns have.

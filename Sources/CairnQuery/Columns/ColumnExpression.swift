@@ -20,6 +20,8 @@ struct ColumnExpression: Sendable {
     /// The columns that it looks at.
     let paths: [ColumnPath]
     fileprivate let form: Form
+    /// Whether it is a field as it is, whose values differ where its classes do.
+    fileprivate private(set) var isField = false
 
     private init?(_ paths: ColumnPaths?, _ evaluate: @escaping @Sendable (Document) throws(QueryError) -> Value?) {
         guard let paths else { return nil }
@@ -43,6 +45,7 @@ struct ColumnExpression: Sendable {
 
     private init?(whole program: ExpressionProgram) {
         self.init(ColumnPaths(of: program)) { (document) throws(QueryError) in try program.evaluate(document) }
+        if case .field = program.node { isField = true }
     }
 
     init?(_ accumulator: AccumulatorSpecification) {
@@ -85,6 +88,15 @@ extension ExpressionNode {
         guard case .field(let path) = self else { return operands.allSatisfy { $0.looks(onlyAt: &field) } }
         if field == nil { field = path }
         return field == path
+    }
+
+    /// Whether it only puts columns and constants side by side, so that each is evaluated for every row.
+    fileprivate var isTuple: Bool {
+        switch self {
+        case .object, .array: operands.allSatisfy(\.isTuple)
+        case .column: true
+        default: isConstant
+        }
     }
 
     /// Nil for a form whose operands cannot be evaluated by themselves.
@@ -143,6 +155,30 @@ final class ClassValues {
             frame.row = row
             return try node.evaluate(&frame)
         }
+    }
+
+    /// Classes whose rows have equal values, as a `$group` compares them. A key like `{sensor, hour}` has a class for
+    /// each sensor and instant, and far fewer once the instants of one hour are one.
+    func classesOfEqualKeys() throws(QueryError) -> RowClasses {
+        guard case .composed(let node, let operands) = form, node.isTuple else { return classes }
+        var product: RowClasses?
+        for (operand, values) in zip(operands, frame.columns) {
+            let own = operand.isField ? values.classes : try values.classesOfEqualValues()
+            product = product?.divided(by: own) ?? own
+        }
+        return product ?? classes
+    }
+
+    private func classesOfEqualValues() throws(QueryError) -> RowClasses {
+        var (table, firsts) = (ValueTable(nil), [UInt16]())
+        var successors = (0..<classes.count).map { UInt16($0) }
+        for (row, _) in classes.members {
+            guard let value = try value(ofRow: row), places[classes[row]] > 0 else { continue }
+            let (number, isNew) = table.insert(value)
+            if isNew { firsts.append(UInt16(classes[row])) }
+            successors[classes[row]] = firsts[number]
+        }
+        return classes.merged(into: successors)
     }
 }
 
