@@ -96,7 +96,7 @@ public struct FieldPath: Sendable, Hashable, Comparable, CustomStringConvertible
     package var head: BSONString { components[0].name }
 
     /// Whether one of its names may mean a position in an array.
-    var hasPosition: Bool { components.contains { $0.index != nil } }
+    package var hasPosition: Bool { components.contains { $0.index != nil } }
 
     /// Whether it is the other path, or leads through it.
     package func starts(with other: FieldPath) -> Bool { components.starts(with: other.components) }

@@ -324,3 +324,29 @@ def test_updates_reach_an_index_on_a_field_whose_name_is_a_number(twins, path):
     twins.fill([{"2024": 1, "0": {"total": 1}}], path)
     twins.agree(lambda c: c.update_one({}, {"$inc": {path: 4}}).modified_count)
     assert [twins.agree(lambda c, value=value: c.count_documents({path: value})) for value in (1, 5)] == [0, 1]
+
+
+def test_an_index_on_a_document_serves_the_fields_within_it(twins):
+    sensors = [{"name": "a", "floor": 1}, {"floor": 1.0, "name": "b"}, {"name": ["a", "c"]}, {"name": None}]
+    sensors += [{}, 7, None, {"name": "b", "floor": {"wing": 2}}]
+    twins.fill(scattered(6_000, sensor=sensors, at=range(100)), [("sensor", -1), ("at", 1)], [("at", 1)])
+    conditions = [{"sensor.name": value} for value in ("a", None, "z", {"$in": ["b", "c"]}, {"$gt": "a"}, Regex("^b"))]
+    conditions += [{"sensor.floor": 1, "sensor.name": {"$ne": "a"}}, {"sensor.floor.wing": {"$lt": 3}}]
+    conditions += [{"sensor.floor": {"$type": "double"}}, {"sensor.name.0": "a"}, {"sensor.name": {"$exists": False}}]
+    for condition, span in itertools.product(conditions, [{}, {"at": {"$gte": 10, "$lt": 90}}]):
+        query = condition | span
+        twins.agree(lambda collection, query=query: list(collection.find(query).sort("n")))
+        twins.agree(lambda collection, query=query: collection.count_documents(query))
+        twins.agree(lambda collection, query=query: [one.get("at") for one in collection.find(query).sort("at", -1)])
+    twins.agree(lambda collection: list(collection.find({"sensor.name": "b"})))
+    query = {"sensor.floor.wing": 2, "at": {"$gte": 10}}
+    count = twins.plain.count_documents(query)
+    assert twins.examined(find="indexed", filter=query, sort={"at": 1}) == (count, count)
+    twins.indexed.insert_one({"sensor": [{"floor": {"wing": 2}}], "at": 50})
+    assert twins.indexed.count_documents(query) == count + 1
+
+
+def test_a_sparse_index_on_a_document_hides_none_that_lacks_it(twins):
+    twins.indexed.create_index("sensor", sparse=True)
+    twins.fill(scattered(3_000, sensor=[{"name": "a"}, {"name": "b"}]))
+    assert twins.agree(lambda collection: collection.count_documents({"sensor.name": None})) > 0

@@ -199,3 +199,18 @@ def test_the_order_holds_in_a_new_cluster_whose_third_node_has_never_run():
 
 def test_births_of_a_client_must_be_one_for_each_document(db):
     assert code(lambda: db.command("insert", "c", documents=[{}, {}], cairnBirths=b"12345678")) == 2
+
+
+def test_a_write_sorted_by_natural_order_takes_the_first_or_the_last_inserted(collection):
+    order = shuffled(3_000)
+    collection.insert_many({"_id": n, "even": n % 2 == 0} for n in order)
+    collection.create_index([("even", 1), ("_id", 1)])
+    even = [n for n in order if n % 2 == 0]
+    first, last = [("$natural", 1)], [("$natural", -1)]
+    assert collection.find_one_and_update({}, {"$set": {"seen": 1}}, sort=last)["_id"] == order[-1]
+    assert [collection.find_one_and_delete({"even": True}, sort=last)["_id"] for _ in range(3)] == even[:-4:-1]
+    assert collection.find_one_and_delete({"even": True}, sort=first)["_id"] == even[0]
+    # So far from the end that a worker searches.
+    early = {"$expr": {"$in": ["$_id", even[1:4]]}}
+    collection.update_one(early, {"$set": {"seen": 2}}, sort=dict(last))
+    assert ids(collection.find({"seen": 2})) == [even[3]]

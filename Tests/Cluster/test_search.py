@@ -69,6 +69,12 @@ def test_words_are_stemmed_folded_weighed_and_negated(collection):
         assert collection.count_documents(query) == len(found)
 
 
+def test_a_wildcard_leaves_out_the_names_that_no_path_spells(collection):
+    collection.create_index([("$**", "text")])
+    collection.insert_many([{"_id": 1, "a.b": "oak"}, {"_id": 2, "a": {"$b": "oak"}}, {"_id": 3, "a": {"b": "oak"}}])
+    assert ids(collection.find(words("oak"))) == [3]
+
+
 def test_the_best_scores_are_those_of_a_sort_and_only_they_are_looked_up(collection):
     texts = Texts(3)
     collection.insert_many({"_id": n, "a": texts.text(), "k": n % 50} for n in range(3_000))
@@ -125,8 +131,29 @@ def test_an_index_finds_the_places_that_a_scan_finds(collection, kind, seed):
         query = {"at": places.region()} | places.beside()
         scanned = sorted(ids(collection.find(query, {"_id": 1}).hint([("$natural", 1)])))
         assert sorted(ids(collection.find(query, {"_id": 1}))) == scanned, query
+        assert collection.count_documents(query) == len(scanned), query
         found += len(scanned)
     assert found > 0 and is_valid(collection)
+
+
+def test_the_positions_in_entries_decide_while_all_places_are_points(collection):
+    collection.insert_many({"_id": n, "k": n % 2, "at": [n % 40 / 4, n // 40 / 4]} for n in range(1_600))
+    collection.create_index([("k", 1), ("at", "2dsphere")])
+    first, second = ({"$geoWithin": {"$centerSphere": [[x, 5], 0.04]}} for x in (4, 6))
+    queries = [{"k": 1, "at": first}, {"k": {"$in": [0, 1]}, "$and": [{"at": first}, {"at": second}]}]
+
+    def examined(query):
+        scanned = sorted(ids(collection.find(query).hint([("$natural", 1)])))
+        assert sorted(ids(collection.find(query))) == scanned and collection.count_documents(query) == len(scanned) > 50
+        explained = collection.database.command("explain", {"count": "c", "query": query}, verbosity="executionStats")
+        return explained["executionStats"]["totalDocsExamined"], len(scanned)
+
+    assert [examined(query)[0] for query in queries] == [0, 0]
+    for end in (5.1, 9):
+        collection.insert_one({"_id": -end, "k": 1, "at": {"type": "LineString", "coordinates": [[5, 5], [5, end]]}})
+    for query in queries:
+        documents, found = examined(query)
+        assert documents <= found + 1
 
 
 @pytest.mark.parametrize("spot", [(180, -17), (30, 90)])

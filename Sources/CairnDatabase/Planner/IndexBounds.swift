@@ -31,6 +31,8 @@ struct IndexBounds {
     var includesMissing = true
     /// Whether a document without arrays may have several entries within the bounds.
     var mayRepeat = false
+    /// What the position in an entry's value has to satisfy; nil for nothing.
+    private(set) var place: PlaceCondition?
     /// Whether the entries within the bounds are those of the documents that match, and of no others.
     var isExact = false
     /// Whether the filter lists values of the first field, but more than were to be enumerated.
@@ -50,7 +52,11 @@ struct IndexBounds {
     /// - Parameters:
     ///   - rangesMax: how many combinations of points are enumerated.
     ///   - fieldsMax: how many fields may be bounded.
-    init(_ index: IndexState, _ filter: Filter, rangesMax: Int = Self.rangesMax, fieldsMax: Int = .max) {
+    ///   - first: the values of the first field, where the filter does not name them.
+    init(
+        _ index: IndexState, _ filter: Filter, rangesMax: Int = Self.rangesMax, fieldsMax: Int = .max,
+        first: PathBounds? = nil
+    ) {
         paths = index.paths
         fields = [[ValueInterval]](repeating: [.everything], count: index.descending.count)
         let wildcard = index.extractor.wildcard
@@ -68,6 +74,7 @@ struct IndexBounds {
             if excludes { excluding.append(path) }
             let found: PathBounds? =
                 switch content {
+                case .value where field == 0 && first != nil: first
                 case .value, .hash:
                     filter.bounds(
                         on: path, multikey: hasArrays, collation: index.collation,
@@ -112,10 +119,19 @@ struct IndexBounds {
             pointFields = field + 1
         }
         let bounded = index.paths.prefix(pointFields + (hasRange ? 1 : 0))
+        // Entries have the position of the first field that holds cells.
+        let other = bounded.indices.first { !index.extractor.holdsValue(inField: $0) }
+        var decidedPlace: FieldPath?
+        if let other, case .cell(let grid) = index.extractor.fields[other].content {
+            place = PlaceCondition(filter, at: index.paths[other])
+            // A 2d index also has a position for a document of one pair, which no condition takes for a point.
+            if grid == .sphere, !index.flags.hasArrays(inField: other) { decidedPlace = index.paths[other] }
+        }
         isExact =
-            index.extractor.holdsValuesOnly && index.collation == nil
+            (index.extractor.holdsValuesOnly || decidedPlace != nil) && index.collation == nil
             && filter.isDecided(
-                byKeysAt: bounded, arrays: index.arrayFields.map { index.paths[$0] }, excluding: excluding)
+                byKeysAt: bounded.prefix(upTo: other ?? bounded.endIndex),
+                arrays: index.arrayFields.map { index.paths[$0] }, excluding: excluding, place: decidedPlace)
         if !hasRange, !isEmpty {
             ranges = prefixes.map(KeyRange.init(prefix:))
         }

@@ -21,8 +21,9 @@ struct Planner {
     let view: ReadView
     /// How the query compares strings; nil for by their bytes.
     var collation: Collation?
-    /// Over how many groups the plan will run. The view shows one of them, which gives its share of a limit.
-    var groupCount = 1
+    /// Of a read, what it sees in each of its groups; `view` shows one of them. None for a write, whose search may go
+    /// on while documents change.
+    var readViews: [ReadView] = []
     /// The share of the documents that a scan would have to read, beside cached columns; nil unless columns answer all.
     var uncachedShare: () -> Double? = { nil }
     /// Only reads have any, since only pipelines have the stages that need them.
@@ -45,6 +46,8 @@ struct Planner {
         _ filter: Filter, sort: SortSpecification?, limit: Int? = nil, hint: Value?, window: KeyWindow? = nil,
         needs: QueryNeeds? = nil
     ) throws -> PlanChoice {
+        // The order of the records is that of a scan, for a read and for a write's search.
+        let hint = sort?.natural.map { Value.document(["$natural": Value($0)]) } ?? hint
         let sort = sort.flatMap { $0.isEmpty ? nil : $0 }
         if window != nil, hint == nil {
             throw QueryError(
@@ -68,6 +71,10 @@ struct Planner {
         var candidates = try indexes(for: filter, sort)
         // Beside a condition that has an index, the branches of an `$or` seldom leave less.
         if candidates.isEmpty || filter.isDisjunction { candidates += try unions(filter, sort) }
+        // MongoDB has no such plan, so programs may rely on the order of insertion; in a series it promises none.
+        if sort != nil || needs?.ignoresOrder == true || collection.isTimeSeries {
+            try addByEmbeddedKeys(to: &candidates, filter, sort)
+        }
         if candidates.isEmpty {
             let scan = Plan(access: .collection(descending: false), providesSort: sort == nil)
             if sort == nil, let needs, let whole = try wholeIndex(filter, needs) {
@@ -75,7 +82,8 @@ struct Planner {
             }
             return PlanChoice(winner: scan)
         }
-        let (best, shape) = try remembered(candidates, filter, sort, limit: limit.map { ($0 - 1) / groupCount + 1 })
+        let share = limit.map { ($0 - 1) / max(1, readViews.count) + 1 }
+        let (best, shape) = try remembered(candidates, filter, sort, limit: share)
         var winner = candidates.remove(at: best).plan
         if sort == nil, limit == nil, let needs, needs.ignoresOrder, try isSlowerThanScan(winner, needs) {
             let scan = Plan(access: .collection(descending: false), providesSort: true)
@@ -142,6 +150,26 @@ struct Planner {
         for place in collection.indexes.indices { try consider(collection.indexes[place]) }
         if let index = collection.idIndex { try consider(index) }
         return candidates
+    }
+
+    /// Adds the indexes that ``EmbeddedKeys`` can bound for a fraction of what the other candidates would read.
+    private func addByEmbeddedKeys(to candidates: inout [Candidate], _ filter: Filter, _ sort: SortSpecification?)
+        throws
+    {
+        guard !readViews.isEmpty, filter.hasDottedPaths, !candidates.contains(where: \.isSingle) else { return }
+        let paths = filter.constrainedPaths
+        for index in collection.indexes where isUsable(index) {
+            guard let keys = EmbeddedKeys(index, filter, paths: paths) else { continue }
+            let others = try candidates.map { try statistics.closeEntries(of: $0.plan.access) }.min()
+            guard let entries = others ?? statistics.documents, entries >= Double(Statistics.countedMax) else { return }
+            let visitsMax = Int((entries + Statistics.blockEntries) / EmbeddedKeys.entriesOfVisit)
+            guard let first = try keys.bounds(in: readViews, visitsMax: visitsMax) else { continue }
+            let bounds = IndexBounds(index, filter, first: first)
+            guard try covers(index, bounds, filter) else { return try WorkMeter.count() }
+            let plan = plan(index, bounds, sort)
+            candidates.removeAll { $0.index == index.id }
+            candidates.append(Candidate(index, bounds, givesOrder: sort != nil && plan.providesSort, plan: plan))
+        }
     }
 
     /// Whether so few entries lie within the bounds that it is quicker to look up their documents than to look at all

@@ -109,7 +109,8 @@ struct SearchPlanner {
             let bounds = IndexBounds(index, filter, fieldsMax: field)
             found.append(
                 NearSearch(
-                    query: query, index: index, field: field, grid: grid, residual: filter.residual, bounds: bounds))
+                    query: query, index: index, field: field, grid: grid, residual: filter.residual, bounds: bounds,
+                    memory: planner.resources?.memory))
         }
         func merit(_ search: NearSearch) -> (Int, Int) { (search.reachesCells ? 1 : 0, search.bounds.pointFields) }
         guard let best = found.max(by: { merit($0) < merit($1) }) else {

@@ -1,4 +1,5 @@
 import CairnProtocol
+import CairnQuery
 import CairnStorage
 
 /// The entries of an index that lie within some bounds, one after the other.
@@ -101,6 +102,16 @@ final class IndexWalk {
             }
         }
         return nil
+    }
+
+    /// Whether it takes all entries of one range.
+    var isOneRun: Bool { bounds.ranges.count == 1 && skipScan == nil && bounds.place == nil }
+
+    /// False where the position in the entry at the cursor shows that its document does not match.
+    @inline(__always)
+    func admits(entryAt cursor: RangeCursor) throws -> Bool {
+        guard let place = bounds.place, let position = Position(stored: cursor.value) else { return true }
+        return try place.holds(at: position)
     }
 
     /// Adds the record that the entry at the cursor is about.

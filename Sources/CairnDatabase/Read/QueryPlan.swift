@@ -129,7 +129,8 @@ final class QueryPlan {
         _ consumer: ColumnPlan.Consumer, _ context: QueryContext
     ) -> Planner {
         Planner(
-            collection: query.collection, view: view, collation: needs.collation, groupCount: max(1, parts.count),
+            collection: query.collection, view: view, collation: needs.collation,
+            readViews: parts.isEmpty ? [view] : parts.map(\.view),
             uncachedShare: { WholeScan.uncachedShare(of: query, needs.filter, for: consumer) },
             resources: needs.filter.search.map { _ in
                 SearchResources(

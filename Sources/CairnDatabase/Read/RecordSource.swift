@@ -319,13 +319,17 @@ final class RecordSource {
     private func nextHit(_ walk: SearchWalk) throws -> Bool {
         if !ahead.next() {
             try lookAhead { count in
-                while ahead.count < count, let (record, entry) = try nextOwnHit(walk) {
-                    ahead.append(record: record, entry: entry, keysExamined: keysRead)
-                }
+                while ahead.count < count, try takeHit(walk) {}
             }
             guard ahead.next() else { return false }
         }
         guard try takeAhead() else { throw walk.index.dangling }
+        return true
+    }
+
+    private func takeHit(_ walk: SearchWalk) throws -> Bool {
+        guard let (record, entry) = try nextOwnHit(walk) else { return false }
+        ahead.append(record: record, entry: entry, keysExamined: keysRead)
         return true
     }
 
@@ -459,7 +463,7 @@ final class RecordSource {
                 while ahead.count < count, try nextOwnEntry(way) {
                     if way.mayRepeat {
                         if !seen.insert(Array(ahead.last)).inserted { ahead.removeLast() }
-                    } else if ownsEverything, way.bounds.ranges.count == 1, way.skipScan == nil {
+                    } else if ownsEverything, way.isOneRun {
                         try takeRun(way, upTo: count)
                     }
                 }
@@ -488,12 +492,16 @@ final class RecordSource {
 
     /// Whether its documents are looked up by index entries, so that ``MergedSources`` can merge those.
     var goesByEntries: Bool {
-        if case .index(let way) = way { return !way.index.isClustered && way.covering == nil }
-        return false
+        switch way {
+        case .index(let walk): !walk.index.isClustered && walk.covering == nil
+        case .search: true
+        default: false
+        }
     }
 
     /// Takes in the next entry of its index, without a look at its document; false when there is none.
     func takeEntry() throws -> Bool {
+        if case .search(let walk) = way { return try takeHit(walk) }
         guard case .index(let way) = way else { return false }
         while try nextOwnEntry(way) {
             if !way.mayRepeat || seen.insert(Array(ahead.last)).inserted { return true }
@@ -511,8 +519,9 @@ final class RecordSource {
 
     /// Moves to the document of the next entry.
     func moveToEntry() throws {
-        guard case .index(let way) = way else { return }
-        guard ahead.next(), try takeAhead() else { throw way.index.dangling }
+        if ahead.next(), try takeAhead() { return }
+        if case .search(let walk) = way { throw walk.index.dangling }
+        if let index { throw index.dangling }
     }
 
     /// Leaves those entries only that it has not moved to.
@@ -556,6 +565,7 @@ final class RecordSource {
             while count < most, let cursor = try way.next(in: view) {
                 keysRead += 1
                 try limit?.count()
+                guard try way.admits(entryAt: cursor) else { continue }
                 if try ownsEverything || collection.owned.contains(way.slot(ofEntryAt: cursor)) { count += 1 }
             }
         } else {
@@ -583,6 +593,7 @@ final class RecordSource {
         while let cursor = try way.next(in: view) {
             keysRead += 1
             try view.limit?.count()
+            guard try way.admits(entryAt: cursor) else { continue }
             try way.take(entryAt: cursor, into: &ahead, keysExamined: keysRead)
             if isOwned(ahead.last) {
                 way.skipScan?.accept()

@@ -25,7 +25,7 @@ final class SkipScan {
     /// From the far end of the run at hand, where its last entry is wanted.
     private var backward: RangeCursor?
     /// What the entries of the run at hand begin with.
-    private var prefix: ArraySlice<UInt8> = []
+    private(set) var prefix: ArraySlice<UInt8> = []
     private var isRunDone = false
     /// Whether the document of the entry on offer is sure to have the run's value.
     private var isConclusive = true

@@ -13,6 +13,8 @@ struct NearSearch: IndexSearch {
     let residual: Filter?
     /// What the filter leaves of the fields before that one.
     let bounds: IndexBounds
+    /// What its queue is held of; nil for a write's search.
+    let memory: MemoryAccount?
 
     var order: SearchOrder { .lowestFirst }
     var ranges: [KeyRange] { bounds.ranges }
@@ -62,6 +64,7 @@ private final class NearestFirst: SearchCursor {
 
     private let search: NearSearch
     private let view: ReadView
+    private let memory: MemoryShare
     private let records: [UInt8]
     /// Whether the positions in entries are those of the field that is asked about.
     private let entriesTellPositions: Bool
@@ -72,7 +75,7 @@ private final class NearestFirst: SearchCursor {
     private(set) var keysExamined = 0
 
     init(_ search: NearSearch, in view: ReadView) {
-        (self.search, self.view) = (search, view)
+        (self.search, self.view, memory) = (search, view, MemoryShare(search.memory))
         records = KeySpace.prefix(KeySpace.collection(startingKey: search.index.prefix), .records)
         entriesTellPositions = (0..<search.field).allSatisfy(search.index.extractor.holdsValue)
     }
@@ -139,6 +142,7 @@ private final class NearestFirst: SearchCursor {
         guard let record = KeySpace.recordPart(ofEntry: entry.key, descending: index.descending) else {
             throw index.undecodable
         }
+        try memory.hold(heldBytes)
         if index.isMultikey, !seen.insert(record).inserted { return }
         let distance: Double?
         if entriesTellPositions, let position = Position(stored: entry.value) {

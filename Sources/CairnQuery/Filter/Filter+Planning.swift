@@ -1,3 +1,4 @@
+import Algorithms
 import CairnBSON
 
 /// A range of values in MongoDB's order, for index scans.
@@ -52,6 +53,12 @@ public struct PathBounds: Sendable, Hashable {
     public var intervals: [ValueInterval]
     /// True when only points are left (`$eq`, `$in`), so that an index can go on with its next field.
     public var isPoints: Bool { !intervals.isEmpty && intervals.allSatisfy(\.isPoint) }
+
+    /// - Complexity: O(log n).
+    func contains(_ value: Value) -> Bool {
+        let place = intervals.partitioningIndex { Value.compare($0.upper, value) >= ($0.includesUpper ? 0 : 1) }
+        return place < intervals.count && !intervals[place].intersection(ValueInterval(point: value)).isEmpty
+    }
 }
 
 extension Filter {
@@ -123,11 +130,13 @@ extension Filter {
     /// - Parameter arrays: those at which a document may have several keys. There one condition is decided by any one
     ///   key, but two could hold of two elements.
     /// - Parameter excluding: those of them that `$ne` and `$nin` have bounded as well.
+    /// - Parameter place: where each document has one point, of which its ``PlaceCondition`` is asked.
     public func isDecided(
-        byKeysAt paths: ArraySlice<FieldPath>, arrays: [FieldPath], excluding: [FieldPath] = []
+        byKeysAt paths: ArraySlice<FieldPath>, arrays: [FieldPath], excluding: [FieldPath] = [], place: FieldPath? = nil
     ) -> Bool {
         var isArrayAsked = false
         func isDecided(_ path: FieldPath, _ predicate: Predicate) -> Bool {
+            if case .geo = predicate { return path == place && !path.hasPosition }
             guard paths.contains(path) else { return false }
             if case .not = predicate { return excluding.contains(path) && Self.complement(predicate, at: path) != nil }
             guard arrays.contains(path) else { return Self.isDecidedByKey(predicate, hasArrays: path.hasPosition) }
@@ -185,6 +194,11 @@ extension Filter {
         case .double(let number): !number.isNaN
         default: false
         }
+    }
+
+    /// Whether a conjunct is about a field within another.
+    package var hasDottedPaths: Bool {
+        node.conjuncts.contains { if case .path(let path, _) = $0 { path.components.count > 1 } else { false } }
     }
 
     /// The paths that a conjunct constrains, in the order of the filter.
@@ -253,27 +267,28 @@ extension Filter {
         return PathBounds(intervals: Self.normalized(best))
     }
 
-    /// The first `$geoWithin` or `$geoIntersects` that every document in the answer satisfies at the path.
-    private func geoPredicate(on path: FieldPath) -> GeoPredicate? {
+    /// Each `$geoWithin` and `$geoIntersects` that every document in the answer satisfies at the path.
+    func geoPredicates(on path: FieldPath) -> [GeoPredicate] {
+        var found: [GeoPredicate] = []
         for conjunct in conjuncts {
             for case (path, .geo(let predicate)) in Self.expanded(conjunct.path, conjunct.predicate) {
-                return predicate
+                found.append(predicate)
             }
         }
-        return nil
+        return found
     }
 
     /// Whether every document in the answer has a geometry at the path.
-    package func requiresPlace(at path: FieldPath) -> Bool { geoPredicate(on: path) != nil }
+    package func requiresPlace(at path: FieldPath) -> Bool { !geoPredicates(on: path).isEmpty }
 
     /// As ``bounds(on:multikey:collation:)`` for a field of an index that holds the cells of a grid.
     ///
     /// - Parameter hasShapes: whether more than points are stored there.
     package func bounds(on path: FieldPath, in grid: Grid, hasShapes: Bool) -> PathBounds? {
         // Where the run has no steps left, the next count ends it.
-        guard let keys = try? geoPredicate(on: path).flatMap({ try grid.keys(for: $0, hasShapes: hasShapes) }) else {
-            return nil
-        }
+        guard let predicate = geoPredicates(on: path).first,
+            let keys = try? grid.keys(for: predicate, hasShapes: hasShapes)
+        else { return nil }
         return PathBounds(intervals: Self.normalized(keys))
     }
 

@@ -56,6 +56,10 @@ enum GeoPredicate: Sendable {
 
     func matches(_ value: Value?) throws(QueryError) -> Bool {
         guard let value, let geometry = try Geometry.ifStored(value) else { return false }
+        return try matches(geometry: geometry)
+    }
+
+    func matches(geometry: Geometry) throws(QueryError) -> Bool {
         switch (self, geometry) {
         case (.within(let shape), _): return try shape.contains(geometry)
         case (.intersects(let shape), _): return try shape.intersects(geometry)

@@ -61,9 +61,14 @@ struct IndexedStrings: Sendable {
         for element in document {
             try WorkMeter.pass(2)
             let inner = branch?.children[element.name]
-            guard takesAll ? element.name != languageField : inner != nil else { continue }
+            guard takesAll ? isUnderWildcard(element.name) : inner != nil else { continue }
             try take(element.value, inner, language, isElement: false, visit)
         }
+    }
+
+    /// As in MongoDB, `$**` leaves out the names that no path can spell.
+    private func isUnderWildcard(_ name: BSONString) -> Bool {
+        name != languageField && !name.hasPrefix("$") && !name.utf8.contains(UInt8(ascii: "."))
     }
 
     private func take(
