@@ -260,6 +260,10 @@ def test_rank_fusion_adds_up_the_ranks_by_words_and_by_vectors(collection):
     assert list(collection.aggregate([{"$rankFusion": fusion}])) == plain
     union = {"$unionWith": {"coll": "c", "pipeline": [{"$rankFusion": fusion}]}}
     assert list(collection.database.none.aggregate([union])) == plain
+    command = {"aggregate": "c", "pipeline": [{"$rankFusion": fusion}, shown], "cursor": {}}
+    first, later = collection.database.command("explain", command)["stages"]
+    explained = first["$rankFusion"]["input"]["pipelines"]
+    assert "VECTOR_SEARCH" in str(explained["near"]) and "'SEARCH'" in str(explained["words"]) and later == shown
     assert code(collection.aggregate, [{"$rankFusion": {"input": {"pipelines": {"a": [near, shown]}}}}]) == 9191103
 
 

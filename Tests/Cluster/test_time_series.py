@@ -22,7 +22,8 @@ def listed(collection):
 def test_a_series_is_listed_and_changed_as_in_mongodb(series):
     db = series.database
     assert listed(series) == ("timeseries", HOURLY, ["m_1_at_1"])
-    series.create_index("at")
+    made = db.command("createIndexes", "s", indexes=[{"key": {"at": 1}, "name": "at_1"}])
+    assert (made["numIndexesBefore"], made["numIndexesAfter"]) == (1, 2)
     db.command("collMod", "s", timeseries={"granularity": "minutes"})
     wider = OPTIONS | {"granularity": "minutes", "bucketMaxSpanSeconds": 86_400}
     assert listed(series) == ("timeseries", wider, ["m_1_at_1", "at_1"])

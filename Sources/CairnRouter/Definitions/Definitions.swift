@@ -57,7 +57,7 @@ struct Definitions: CatalogClient {
         guard let dropped = try await catalog.dropCollection(namespace, command.context) else { return Reply.done }
         if dropped.isView { return ["ns": .text(namespace.description), "ok": 1.0] }
         return [
-            "nIndexesWas": .int32(Int32(dropped.clientIndexes.count + 1)),
+            "nIndexesWas": .int32(Int32(dropped.listedIndexCount)),
             "ns": .text(namespace.description),
             "ok": 1.0,
         ]

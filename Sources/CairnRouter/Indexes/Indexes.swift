@@ -66,10 +66,10 @@ package struct Indexes: CatalogClient {
         }
         var reply: Document = [
             "numIndexesBefore": .int32(Int32(before)),
-            "numIndexesAfter": .int32(Int32(descriptor.clientIndexes.count + 1)),
+            "numIndexesAfter": .int32(Int32(descriptor.listedIndexCount)),
             "createdCollectionAutomatically": .bool(createdCollection),
         ]
-        if descriptor.clientIndexes.count + 1 == before, !createdCollection {
+        if descriptor.listedIndexCount == before, !createdCollection {
             reply.set("note", "all indexes already exist")
         }
         reply.set("ok", .double(1))
@@ -85,7 +85,7 @@ package struct Indexes: CatalogClient {
     ) async throws(QueryError) -> (before: Int, CollectionDescriptor) {
         guard let current = try await catalog.collection(namespace, context) else { throw .stale }
         var (new, _, needsOneGroup) = try Self.adding(wanted, rules, to: current)
-        guard new.indexes.count > current.indexes.count else { return (current.clientIndexes.count + 1, current) }
+        guard new.indexes.count > current.indexes.count else { return (current.listedIndexCount, current) }
         guard transaction.created(namespace) != nil, transaction.state.collections[namespace] == nil else {
             throw QueryError(
                 .operationNotSupportedInTransaction,
@@ -96,7 +96,7 @@ package struct Indexes: CatalogClient {
             (new.placement, new.chunks) = (.single, catalog.chunks(for: .single, of: new.id, new.database, new.options))
         }
         try transaction.keep(new)
-        return (current.clientIndexes.count + 1, new)
+        return (current.listedIndexCount, new)
     }
 
     /// Gives the collection's descriptor the indexes that it lacks, once the collection is where it can have them.
@@ -113,14 +113,14 @@ package struct Indexes: CatalogClient {
             try await copier.replaceByCopy(namespace, for: command) { (current) throws(QueryError) in
                 let planned = try Self.adding(wanted, rules, to: current)
                 guard planned.needsOneGroup else { return nil }
-                before = current.clientIndexes.count + 1
+                before = current.listedIndexCount
                 isCopied = true
                 return CopyShape(options: current.options, indexes: planned.descriptor.indexes, keepsIdentity: true)
             }
             do throws(QueryError) {
                 let (descriptor, _) = try await catalog.changeCollection(namespace, for: command) {
                     (current) throws(QueryError) in
-                    if !isCopied { before = current.clientIndexes.count + 1 }
+                    if !isCopied { before = current.listedIndexCount }
                     let planned = try Self.adding(wanted, rules, to: current)
                     guard !planned.needsOneGroup else {
                         throw QueryError(.conflictingOperationInProgress, "the collection was placed anew meanwhile")
@@ -230,7 +230,7 @@ package struct Indexes: CatalogClient {
         guard let selector = command.body["index"] else { throw .missing("dropIndexes.index") }
         var before = 0
         _ = try await catalog.changeCollection(namespace, for: command.context) { (current) throws(QueryError) in
-            before = current.clientIndexes.count + 1
+            before = current.listedIndexCount
             let doomed = try Self.indexes(selector, in: current)
             guard !doomed.isEmpty else { return nil }
             var new = current

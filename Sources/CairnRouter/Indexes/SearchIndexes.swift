@@ -41,7 +41,7 @@ struct SearchIndexes: CatalogClient {
         try await store.install(descriptor, caller.step(of: command.context))
         for index in made { try await indexes.build(index, of: descriptor, namespace, new: new) }
         let created = made.map { index -> Value in
-            ["id": descriptor.searchID(of: index), "name": .text(index.searchName ?? "")]
+            ["id": SearchIndexListing(of: descriptor).id(of: index), "name": .text(index.searchName ?? "")]
         }
         return ["indexesCreated": .array(BSONArray(created)), "ok": 1.0]
     }
@@ -130,40 +130,9 @@ struct SearchIndexes: CatalogClient {
     {
         let (name, id) = (command["name"]?.stringValue, command["id"]?.stringValue)
         guard (name == nil) != (id == nil) else { throw QueryError(.invalidOptions, "Must set either 'name' or 'id'.") }
-        guard let index = descriptor.searchIndexes(name: name, id: id).first else {
+        guard let index = SearchIndexListing(of: descriptor).indexes(name: name, id: id).first else {
             throw QueryError(.indexNotFound, "\(descriptor.namespace) has no search index '\(name ?? id ?? "")'")
         }
         return index
-    }
-}
-
-extension CollectionDescriptor {
-    /// It stays when the index is changed, and when the collection is renamed or sharded.
-    fileprivate func searchID(of index: IndexDescriptor) -> Value {
-        .text(ObjectID(high: XXH64.hash(uuid + index.name.utf8), low: 0).hex)
-    }
-
-    /// Those that have the name and the id, as far as these are given.
-    fileprivate func searchIndexes(name: String?, id: String?) -> [IndexDescriptor] {
-        searchIndexes.filter { index in
-            name.map { index.searchName?.hasBytes(of: $0) == true } != false
-                && id.map { searchID(of: index) == .text($0) } != false
-        }
-    }
-
-    /// The documents of `$listSearchIndexes`.
-    ///
-    /// - Parameter unfinished: the names of the indexes that some group has not filled.
-    func searchIndexListing(name: String?, id: String?, unfinished: Set<BSONString>) -> [Document] {
-        searchIndexes(name: name, id: id).map { index in
-            let (successor, isFilled) = (
-                indexes.first { $0.predecessor == index.id }, !unfinished.contains(BSONString(index.name))
-            )
-            return [
-                "id": searchID(of: index), "name": .text(index.searchName ?? ""), "type": .text(index.traits.name),
-                "status": isFilled && successor == nil ? "READY" : "BUILDING", "queryable": .bool(isFilled),
-                "latestDefinition": (successor ?? index).options["definition"] ?? .null,
-            ]
-        }
     }
 }

@@ -60,6 +60,12 @@ struct Explainer: CatalogClient {
             guard pipeline.report == nil else {
                 throw QueryError(.commandNotSupported, "explain of a pipeline that reads no documents is not supported")
             }
+            let stages = inner["pipeline"]?.asArray ?? []
+            if let inputs = stages[0]?.asDocument?["$rankFusion"]?.asDocument?["input"]?.asDocument?["pipelines"] {
+                return try await explain(
+                    fusing: inputs.asDocument ?? Document(), before: Array(stages.dropFirst()), inner,
+                    verbosity: verbosity, for: command)
+            }
             filter = try await work.offloadIfLong(command.context) { () throws(QueryError) in
                 try pipeline.leading().filter.source
             }
@@ -82,11 +88,24 @@ struct Explainer: CatalogClient {
         async throws(QueryError) -> Pipeline
     {
         let stages = try inner.list("pipeline")?.documents(of: "pipeline") ?? []
-        guard stages.first?.contains("$rankFusion") != true else {
-            throw QueryError(
-                .commandNotSupported, "explain of $rankFusion is not supported: explain each of its inputs")
+        let arguments = AggregateArguments(
+            stages: stages, variables: variables, collection: inner.first?.value.stringValue)
+        return try await pipelines.parse(arguments, nil, context)
+    }
+
+    /// Of a pipeline that begins with `$rankFusion`: the explanation of each input in its place, and the later stages.
+    private func explain(
+        fusing inputs: Document, before rest: [Value], _ inner: Document, verbosity: String, for command: ClientCommand
+    ) async throws(QueryError) -> Document {
+        let options = inner.removing("pipeline")
+        var explained = Document()
+        for input in inputs {
+            let own = options.appending("pipeline", input.value)
+            let explanation = try await explain(own, verbosity: verbosity, for: command)
+            explained.append(input.name.string, .document(explanation.removing("command").removing("ok")))
         }
-        return try await pipelines.parse(AggregateArguments(stages: stages, variables: variables), nil, context)
+        let fusion: Value = ["$rankFusion": ["input": ["pipelines": .document(explained)]]]
+        return ["stages": .array(BSONArray([fusion] + rest)), "command": .document(inner), "ok": 1.0]
     }
 
     /// `explain` of a read of a view: that of the pipeline which it becomes.

@@ -28,7 +28,7 @@ package final class Reports: CatalogClient {
                 IndexUsesReply($0.body).uses
             }
             let unfinished = Set(uses.filter { !$0.isReady }.map { BSONString($0.name) })
-            return descriptor.searchIndexListing(name: name, id: id, unfinished: unfinished)
+            return SearchIndexListing(of: descriptor).documents(name: name, id: id, unfinished: unfinished)
         case .planCacheStatistics: return try await rememberedPlans(of: namespace, context)
         case .sessions(isLocal: false, let ofAllUsers):
             guard namespace.description == "config.system.sessions" else {

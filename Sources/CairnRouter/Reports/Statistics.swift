@@ -164,7 +164,7 @@ extension Reports {
             try await work.yield(since: &sliceBegan)
             guard let part = try await statistics(of: namespace, command.context) else { continue }
             collections += 1
-            indexes += entry.descriptor.clientIndexes.count + 1
+            indexes += entry.descriptor.listedIndexCount
             total.count += part.count
             total.size += part.size
             total.storageSize += part.storageSize
