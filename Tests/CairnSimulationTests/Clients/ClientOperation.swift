@@ -52,16 +52,23 @@ struct ClientOperation {
         isWrite = input != .read
         let collection = Workload.registers
         let id = Self.id(key)
+        func fields(_ value: Int) -> Document {
+            let others = workload.simulation.plan.searches ? RegisterSearch.fields(of: key, holding: value) : Document()
+            return others.appending("v", Value(value))
+        }
         command =
             switch input {
-            case .read: Self.find(collection, key, inAllGroups: workload.asksAllGroups())
-            case .write(let value): Self.update(collection, key, ["$set": ["v": Value(value)]])
-            case .insert(let value): Self.insert(collection, ["_id": id, "v": Value(value)])
+            case .read:
+                workload.nextSearch().map {
+                    ClientCommand(name: "aggregate", database: Workload.database, body: $0.command(finding: key))
+                } ?? Self.find(collection, key, inAllGroups: workload.asksAllGroups())
+            case .write(let value): Self.update(collection, key, ["$set": .document(fields(value))])
+            case .insert(let value): Self.insert(collection, fields(value).prepending("_id", id))
             case .compareAndSet(let old, let new):
                 Self.command(
                     "findAndModify", collection,
                     [
-                        "query": ["_id": id, "v": Value(old)], "update": ["$set": ["v": Value(new)]],
+                        "query": ["_id": id, "v": Value(old)], "update": ["$set": .document(fields(new))],
                     ])
             case .delete:
                 Self.command("delete", collection, [:], ("deletes", [["q": ["_id": id], "limit": 1]]))

@@ -57,6 +57,12 @@ final class Workload {
     /// Whether the next read is to be one of several groups.
     func asksAllGroups() -> Bool { random.oneIn(3) }
 
+    /// The index by which the next register is read; nil for its `_id`.
+    func nextSearch() -> RegisterSearch? {
+        guard simulation.plan.searches else { return nil }
+        return RegisterSearch.allCases[Int(random.next() % UInt64(RegisterSearch.allCases.count))]
+    }
+
     // MARK: Phases
 
     var collections: [String] { Self.collections + (transactions == nil ? [] : TransactionClients.collections) }
@@ -64,17 +70,21 @@ final class Workload {
     func makeCollections() { make((simulation.plan.transactionsMakeCollections ? Self.collections : collections)[...]) }
 
     private func make(_ left: ArraySlice<String>) {
-        guard let name = left.first else { return makeIndex() }
+        guard let name = left.first else {
+            let plain: Document = [
+                "createIndexes": .text(Self.registers), "indexes": [["key": ["v": 1], "name": "v_1"]],
+            ]
+            return makeIndexes([plain] + (simulation.plan.searches ? RegisterSearch.indexes : []))
+        }
         repeatUntilOK(["create": .string(BSONString(name))]) { [unowned self] in make(left.dropFirst()) }
     }
 
-    private func makeIndex() {
-        let index: Document = ["key": ["v": 1], "name": "v_1"]
-        repeatUntilOK(["createIndexes": .string(BSONString(Self.registers)), "indexes": [.document(index)]]) {
-            [unowned self] in
-            guard let watchers else { return isReady = true }
-            watchers.open { [unowned self] in isReady = true }
+    private func makeIndexes(_ commands: [Document]) {
+        if let command = commands.first {
+            return repeatUntilOK(command) { [unowned self] in makeIndexes(Array(commands.dropFirst())) }
         }
+        guard let watchers else { return isReady = true }
+        watchers.open { [unowned self] in isReady = true }
     }
 
     private func repeatUntilOK(_ body: Document, then: @escaping () -> Void) {

@@ -58,6 +58,8 @@ struct Plan {
     var ships = false
     /// Whether collections are renamed, dropped, changed and replaced beside long writes. Not drawn.
     var rotates = false
+    /// Whether registers have words, a place and a vector, and are also read by those. Not drawn.
+    var searches = false
 
     /// The level of the cluster and of its nodes' build at the start.
     var firstLevel: Level { Level(rawValue: Level.known.upperBound.rawValue - (upgrades ? 1 : 0)) }
