@@ -12,6 +12,7 @@ SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("CAIRN_CASES", "10000"
 SCORE = {"$meta": "textScore"}
 POINT = {"type": "Point", "coordinates": [1, 2]}
 STONE = {"$text": {"$search": "stone"}}
+SCAN = [("$natural", 1)]
 NEAR = {"a": {"$near": [0, 0]}}
 STAGE = {"near": [0, 0], "distanceField": "d"}
 
@@ -60,8 +61,14 @@ class Both:
         if not is_alike(ours, theirs):
             self.differences.append(f"{self.setting}\n{label}\n  Cairn:   {ours}\n  MongoDB: {theirs}")
 
-    def find(self, query, *projection, **options):
-        self.ask((query, projection, options), lambda c: c.find(query, *projection, **options))
+    def find(self, query, *projection, hints=None, **options):
+        """`hints` has one for Cairn and one for MongoDB."""
+
+        def action(c):
+            own = {"hint": hints[c.database is not self.databases[0]]} if hints else {}
+            return c.find(query, *projection, **options, **own)
+
+        self.ask((query, projection, hints, options), action)
 
     def aggregate(self, *stages):
         self.ask(stages, lambda c: c.aggregate(list(stages)))
@@ -97,8 +104,10 @@ def test_places_are_found_and_measured_as_in_mongodb(both, kind):
         least = {"k": {"$gte": 0}} if next(iter(index["key"])) == "k" else {}
         for _ in range(6):
             query = {"at": places.region()} | places.beside()
-            for hint in (None, [("$natural", 1)]):
-                both.find(query, {"_id": 1}, sort=[("_id", 1)], hint=hint)
+            for hint in (None, SCAN):
+                # MongoDB's `2d` index may miss what its scan finds beyond the date line.
+                theirs = SCAN if kind == "2d" else hint
+                both.find(query, {"_id": 1}, sort=[("_id", 1)], hints=(hint, theirs))
             near = {"$geoNear": places.near(kind) | {"distanceField": "d", "query": least | places.beside()}}
             both.aggregate(near, {"$project": {"d": 1, "_id": 0}}, {"$limit": 20})
             both.aggregate(near, {"$project": {"d": 1}}, {"$sort": {"_id": 1}})
