@@ -256,6 +256,16 @@ def installed_cluster():
         cluster.remove()
 
 
+@pytest.fixture(scope="module")
+def alone():
+    """A single node for a whole module."""
+    cluster = Cluster(nodes=1)
+    try:
+        yield cluster.up()
+    finally:
+        cluster.remove()
+
+
 @pytest.fixture
 def cluster(shared_cluster):
     """The shared cluster, whole at the start of each test."""

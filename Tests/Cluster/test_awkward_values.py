@@ -7,7 +7,7 @@ import inflation
 import pytest
 import search_commands
 from bson import Int64
-from conftest import Cluster, raw_command
+from conftest import raw_command
 
 pytestmark = pytest.mark.sharded
 
@@ -34,15 +34,6 @@ def distorted(command):
     for path, value in list(inflation.places(command))[1:]:
         for substitute in substitutes(value):
             yield inflation.replaced(command, path, functools.partial(lambda new, *_: new, substitute), 0)
-
-
-@pytest.fixture(scope="module")
-def alone():
-    cluster = Cluster(nodes=1)
-    try:
-        yield cluster.up()
-    finally:
-        cluster.remove()
 
 
 @pytest.mark.parametrize("name", COMMANDS)

@@ -8,7 +8,7 @@ import random
 
 import inflation
 import pytest
-from conftest import FULL, Cluster, raw_command
+from conftest import FULL, raw_command
 from pymongo.errors import OperationFailure
 
 pytestmark = pytest.mark.sharded
@@ -33,15 +33,6 @@ def chosen():
         return list(CASES)
     drawn = random.Random(os.environ.get("CAIRN_FIRST_SEED", "1"))
     return sorted({*ALWAYS, *drawn.sample(list(CASES), 30)})
-
-
-@pytest.fixture(scope="module")
-def alone():
-    cluster = Cluster(nodes=1)
-    try:
-        yield cluster.up()
-    finally:
-        cluster.remove()
 
 
 @pytest.fixture

@@ -16,7 +16,7 @@ import uuid
 
 import pytest
 from bson import Binary
-from conftest import ROOT, Cluster, raw_command
+from conftest import ROOT, raw_command
 from pymongo import MongoClient
 from timing import in_time
 
@@ -26,15 +26,6 @@ from bare_client import Connection
 from ports import free_base_port, release
 
 pytestmark = pytest.mark.sharded
-
-
-@pytest.fixture(scope="module")
-def alone():
-    cluster = Cluster(nodes=1)
-    try:
-        yield cluster.up()
-    finally:
-        cluster.remove()
 
 
 @pytest.fixture
