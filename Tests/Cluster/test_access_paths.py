@@ -342,6 +342,11 @@ def test_an_index_on_a_document_serves_the_fields_within_it(twins):
     query = {"sensor.floor.wing": 2, "at": {"$gte": 10}}
     count = twins.plain.count_documents(query)
     assert twins.examined(find="indexed", filter=query, sort={"at": 1}) == (count, count)
+    with twins.indexed.database.client.start_session() as session, session.start_transaction():
+        for more, sensor in enumerate([{"name": "new", "floor": {"wing": 2}}, [{"floor": {"wing": 2}}]], 1):
+            twins.indexed.insert_one({"sensor": sensor, "at": 50}, session=session)
+            assert twins.indexed.count_documents(query, session=session) == count + more
+        session.abort_transaction()
     twins.indexed.insert_one({"sensor": [{"floor": {"wing": 2}}], "at": 50})
     assert twins.indexed.count_documents(query) == count + 1
 

@@ -149,6 +149,13 @@ def test_the_positions_in_entries_decide_while_all_places_are_points(collection)
         return explained["executionStats"]["totalDocsExamined"], len(scanned)
 
     assert [examined(query)[0] for query in queries] == [0, 0]
+    # The first shape, which lies partly outside, is one that only its transaction knows of.
+    count, line = collection.count_documents(queries[0]), {"type": "LineString", "coordinates": [[4, 5], [4, 9]]}
+    with collection.database.client.start_session() as session, session.start_transaction():
+        collection.insert_many([{"k": 1, "at": line}, {"k": 1, "at": [4, 5]}], session=session)
+        assert collection.count_documents(queries[0], session=session) == count + 1
+        assert len(list(collection.find(queries[0], session=session))) == count + 1
+        session.abort_transaction()
     for end in (5.1, 9):
         collection.insert_one({"_id": -end, "k": 1, "at": {"type": "LineString", "coordinates": [[5, 5], [5, end]]}})
     for query in queries:
