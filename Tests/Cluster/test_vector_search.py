@@ -107,6 +107,18 @@ def test_a_filter_chooses_before_the_limit_does(collection):
     assert list(after) == [documents[near[3]]]
 
 
+def test_a_filter_that_most_rows_pass_may_reject_all_that_are_near(collection):
+    cloud = Cloud(8)
+    documents = cloud.documents(range(30_000))
+    for document in documents:
+        document["side"] = document["v"][0] > 3 / 8**0.5
+    collection.insert_many(documents)
+    index(collection, 8, "euclidean", filters=["side", "m.shelf"])
+    for condition in ({"side": True}, {"side": False, "m.shelf": {"$lt": 40}}, {"m.shelf": {"$lt": 20}}):
+        passing = list(collection.find(condition))
+        assert recall(collection, "euclidean", passing, cloud, filter=condition, numCandidates=10) >= 0.95
+
+
 def test_a_vector_is_found_at_once_and_recall_stays_as_vectors_come_and_go(collection):
     cloud, documents = Cloud(32), {}
     index(collection, 32)

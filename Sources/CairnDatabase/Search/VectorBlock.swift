@@ -57,8 +57,8 @@ final class VectorBlock: EntrySummary {
 
     func record(ofRow row: Int) -> ArraySlice<UInt8> { records[Int(starts[row])..<Int(starts[row + 1])] }
 
-    /// The rows that a filter leaves; nil where the columns cannot tell.
-    func rows(selectedBy plan: inout ColumnPlan) throws -> [UInt16]? {
+    /// The rows that a filter leaves, of some or of all; nil where the columns cannot tell.
+    func rows(selectedBy plan: inout ColumnPlan, among rows: [UInt16]? = nil) throws -> [UInt16]? {
         var needed: [ColumnPath: Column] = [:]
         for path in plan.paths {
             guard vectors.count > 0, let column = columns[path] ?? columns[ColumnPath([path.names[0]])] else {
@@ -66,7 +66,7 @@ final class VectorBlock: EntrySummary {
             }
             needed[path] = column
         }
-        var batch = ColumnBatch(needed, rowCount: vectors.count)
+        var batch = ColumnBatch(needed, rowCount: vectors.count, rows: rows)
         try plan.select(in: &batch)
         return batch.rows
     }

@@ -98,8 +98,12 @@ struct VectorSearch: IndexSearch {
         try WorkMeter.expect(rows * field.dimensions / Self.dimensionsOfStep)
         // Each group of a sharded collection has its share of the candidates.
         var least = candidates * collection.owned.count / HashSlot.count
-        var queue = try CandidateQueue(bounds(of: blocks, in: view))
+        var filter = query.filter.flatMap { BlockFilter($0, candidates: candidates + 2 * query.limit, among: rows) }
+        var queue = try CandidateQueue(bounds(of: blocks, filter, in: view))
         while let (block, row, bound) = queue.pop(), least > 0 || bound >= nearest.threshold {
+            guard try filter?.admits(row, of: blocks[block], leaving: { queue.keep($0, of: block) }) != false else {
+                continue
+            }
             let key = ranges[0].lower + blocks[block].record(ofRow: row)
             try view.limit?.count()
             try WorkMeter.count(32)
@@ -163,66 +167,26 @@ struct VectorSearch: IndexSearch {
     }
 
     /// For each block and row; minus infinity for one that the filter is known to reject.
-    private func bounds(of blocks: [VectorBlock], in view: ReadView) throws -> [[Float]] {
+    private func bounds(of blocks: [VectorBlock], _ filter: BlockFilter?, in view: ReadView) throws -> [[Float]] {
         var all: [[Float]] = []
         try resources.forEach(of: (blocks.count - 1) / Self.blocksOfPart + 1, in: view) { part, _ in
-            var plan = query.filter.flatMap { ColumnPlan($0, for: .documents) }
+            var filter = filter
             var quantized: QuantizedQuery?
             return try blocks.dropFirst(part * Self.blocksOfPart).prefix(Self.blocksOfPart).map { block -> [Float] in
                 try WorkMeter.count(1 + block.vectors.count * field.dimensions / Self.dimensionsOfStep)
-                let rows = plan == nil ? nil : try block.rows(selectedBy: &plan!)
+                let rows = try filter?.rowsBeforeScan(of: block)
                 guard rows?.isEmpty != true else { return [] }
                 if quantized?.quantizer !== block.vectors.quantizer {
                     quantized = QuantizedQuery(vector, by: block.vectors.quantizer)
                 }
                 let bounds = quantized?.bounds(of: block.vectors) ?? []
-                guard let rows else { return bounds }
-                var kept = [Float](repeating: -.infinity, count: bounds.count)
-                for row in rows { kept[Int(row)] = bounds[Int(row)] }
-                return kept
+                return rows.map { CandidateQueue.keeping($0, of: bounds) } ?? bounds
             }
         } take: { _, bounds in
             all += bounds
             return true
         }
         return all
-    }
-}
-
-/// The rows of some blocks, the one with the highest bound first: a heap of the blocks by their best rows.
-private struct CandidateQueue {
-    private struct Head: Comparable {
-        let bound: Float
-        let block: Int
-
-        static func < (left: Head, right: Head) -> Bool { (left.bound, right.block) < (right.bound, left.block) }
-    }
-
-    private var bounds: [[Float]]
-    private var heads: Heap<Head>
-
-    init(_ bounds: [[Float]]) {
-        self.bounds = bounds
-        heads = Heap(bounds.indices.map { Head(bound: Self.highest(bounds[$0]), block: $0) })
-    }
-
-    mutating func pop() -> (block: Int, row: Int, bound: Float)? {
-        guard let head = heads.max, head.bound > -.infinity, let row = bounds[head.block].firstIndex(of: head.bound)
-        else { return nil }
-        bounds[head.block][row] = -.infinity
-        heads.replaceMax(with: Head(bound: Self.highest(bounds[head.block]), block: head.block))
-        return (head.block, row, head.bound)
-    }
-
-    private static func highest(_ bounds: [Float]) -> Float {
-        var most = SIMD16<Float>(repeating: -.infinity)
-        let bytes = unsafe bounds.span.bytes
-        for offset in stride(from: 0, to: bytes.byteCount - 63, by: 64) {
-            // Safety: any 64 bytes are 16 Floats, and the offset is checked.
-            let own = unsafe bytes.unsafeLoadUnaligned(fromByteOffset: offset, as: SIMD16<Float>.self)
-            most.replace(with: own, where: own .> most)
-        }
-        return bounds.suffix(bounds.count % 16).reduce(most.max()) { $1 > $0 ? $1 : $0 }
     }
 }
 

@@ -14,10 +14,11 @@ package struct ColumnBatch {
     /// Set where a pipeline begins by taking an array apart.
     var unwinding: ColumnUnwinding?
 
-    package init(_ columns: [ColumnPath: Column], rowCount: Int) {
+    /// - Parameter rows: those that are wanted at first, ascending; nil for all.
+    package init(_ columns: [ColumnPath: Column], rowCount: Int, rows: [UInt16]? = nil) {
         self.columns = columns
         self.rowCount = rowCount
-        rows = Array(0..<UInt16(rowCount))
+        self.rows = rows ?? Array(0..<UInt16(rowCount))
     }
 
     /// The wanted rows by what they have in some columns.
@@ -51,10 +52,12 @@ package struct ColumnBatch {
     /// - Parameter passes: for each class.
     mutating func keep(_ classes: RowClasses, _ passes: [Bool]) {
         var kept = 0
-        let all = rows
-        for row in all where passes[classes[Int(row)]] {
-            rows[kept] = row
-            kept += 1
+        var span = rows.mutableSpan
+        // Without a branch, which would be mispredicted often unless nearly all rows go the same way.
+        for place in span.indices {
+            let row = span[place]
+            span[kept] = row
+            kept &+= passes[classes[Int(row)]] ? 1 : 0
         }
         rows.removeLast(rows.count - kept)
     }

@@ -2,7 +2,7 @@ import Algorithms
 import CairnBSON
 
 /// What a scan can do with the columns of its documents: choose among the rows, and perhaps hand them on as batches.
-package struct ColumnPlan {
+package struct ColumnPlan: Sendable {
     /// Who takes what the scan finds.
     package enum Consumer {
         case documents

@@ -1,7 +1,7 @@
 import CairnBSON
 
 /// The rows of a `$sample`, drawn beforehand where it is known how many there are. No other document is looked at.
-package struct RowSample {
+package struct RowSample: Sendable {
     /// A larger share of the documents is as quickly read with all the others.
     private static let shareMax = 16
     private static let sizeMax = 100_000
