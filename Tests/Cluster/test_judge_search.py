@@ -94,6 +94,29 @@ def test_words_are_found_and_scored_as_in_mongodb(both):
         both.ask("validate", lambda c: c.database.command("validate", "c")["valid"])
 
 
+def test_a_unique_text_index_refuses_the_documents_that_mongodb_does(both):
+    for seed in SEEDS[:20]:
+        texts = Texts(seed)
+        both.begin(texts.index() | {"unique": True})
+        for document in (texts.document(number) for number in range(24)):
+            both.ask(document, lambda c, document=document: c.insert_one(document).inserted_id)
+        for query in (texts.filter() for _ in range(6)):
+            both.find(query, {"s": SCORE, "k": 1}, sort=[("_id", 1)])
+        both.ask("validate", lambda c: c.database.command("validate", "c")["valid"])
+
+
+def test_an_index_of_a_region_holds_the_documents_that_mongodb_has_in_it(both):
+    for seed in SEEDS[:20]:
+        places = Places(seed)
+        region = places.region()
+        index = {"name": "i", "key": {"k": 1}, "partialFilterExpression": {"at": region}}
+        both.begin(index, documents=[places.document(number, "2dsphere") for number in range(120)])
+        both.find({}, {"_id": 1}, sort=[("_id", 1)], hint="i")
+        # MongoDB fails where it compares the index's region with a polygon that names its winding.
+        for asked in (one for one in (region, *(places.region() for _ in range(5))) if "crs" not in str(one)):
+            both.find({"k": 1, "at": asked}, {"_id": 1}, sort=[("_id", 1)], hints=(None, SCAN))
+
+
 @pytest.mark.parametrize("kind", ["2dsphere", "2d"])
 def test_places_are_found_and_measured_as_in_mongodb(both, kind):
     for seed in SEEDS:

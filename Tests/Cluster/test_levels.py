@@ -9,6 +9,7 @@ import time
 
 import pytest
 from conftest import Cluster, raw_command
+from pymongo.errors import OperationFailure
 from timing import in_time
 
 pytestmark = pytest.mark.sharded
@@ -67,6 +68,9 @@ def test_a_rolling_upgrade_loses_no_write_and_rises_with_the_last_node(old_clust
     writer.start()
     try:
         wait_until(lambda: last_line_of_status(cluster) == "cluster level 6")
+        region = {"$or": [{"at": {"$geoWithin": {"$box": [[0, 0], [1, 1]]}}}]}
+        with pytest.raises(OperationFailure, match="need a higher cluster level"):
+            numbers.create_index("a", partialFilterExpression=region)
         for node, waited_for in ((1, "2, 3"), (2, "3")):
             restart(cluster, node, at_level=7)
             cluster.wait_for_leaders()

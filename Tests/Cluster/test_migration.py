@@ -39,7 +39,7 @@ def comparable(db):
 def test_all_that_cannot_come_along_is_listed_at_once_and_nothing_is_copied(mongodb, cairn, tmp_path):
     shell, db = Shell(tmp_path), mongodb.as_replica_set().client.shop
     db.posts.insert_one({"_id": 1, "body": "granite", "at": [1, 2]})
-    db.posts.create_index([("body", "text")], unique=True)
+    db.posts.create_index([("body", "text")], textIndexVersion=1)
     db.posts.create_index([("at", "2dsphere")], name="it's near", expireAfterSeconds=5)
     db.posts.create_index("body")
     db.create_collection("readings", timeseries={"timeField": "$at"})
@@ -130,6 +130,9 @@ def test_a_migration_beside_writers_catalog_changes_and_interruptions_ends_equal
     fill(db.rows, 60_000)
     db.seats.insert_many({"_id": n, "seat": n} for n in range(30))
     db.seats.create_index("seat", unique=True)
+    db.peaks.insert_many({"name": f"peak{n}", "at": [n, 46]} for n in range(9))
+    db.peaks.create_index([("name", "text")], unique=True)
+    db.peaks.create_index("name", partialFilterExpression={"at": {"$geoWithin": {"$box": [[0, 40], [5, 50]]}}})
     bank = Bank(client.bank)
     db.command(
         "createRole",

@@ -8,6 +8,7 @@ import threading
 import pytest
 from closed import code
 from judge.searches import Places, Texts
+from pymongo.errors import DuplicateKeyError
 
 SCORE = {"$meta": "textScore"}
 BY_SCORE = [("score", SCORE)]
@@ -73,6 +74,52 @@ def test_a_wildcard_leaves_out_the_names_that_no_path_spells(collection):
     collection.create_index([("$**", "text")])
     collection.insert_many([{"_id": 1, "a.b": "oak"}, {"_id": 2, "a": {"$b": "oak"}}, {"_id": 3, "a": {"b": "oak"}}])
     assert ids(collection.find(words("oak"))) == [3]
+
+
+def test_a_unique_text_index_takes_a_term_with_one_score_once(collection):
+    collection.insert_many([{"_id": 1, "t": "red fox"}, {"_id": 2, "t": "red dog"}])
+    key = [("t", "text"), ("s", -1)]
+    assert code(lambda: collection.create_index(key, name="i", unique=True)) == 11000
+    collection.update_one({"_id": 2}, {"$set": {"t": "big red dog"}})
+    collection.create_index(key, name="i", unique=True)
+    collection.insert_many([{"_id": 3, "t": "red cat", "s": 1}, {"_id": 4, "t": "the"}, {"_id": 5, "t": "the"}])
+    with pytest.raises(DuplicateKeyError) as refusal:
+        collection.insert_one({"t": "red hen"})
+    assert refusal.value.details["keyValue"] == {"_fts": "red", "_ftsx": 0.75, "s": None}
+    assert code(lambda: collection.update_one({"_id": 3}, {"$unset": {"s": 1}})) == 11000
+    found = collection.find(words("red cat fox"), {"score": SCORE}, sort=[*BY_SCORE, ("_id", 1)])
+    assert [(one["_id"], one["score"]) for one in found] == [(1, 1.5), (3, 1.5), (2, pytest.approx(2 / 3))]
+    with collection.database.client.start_session() as session, session.start_transaction():
+        collection.delete_many(words("fox"), session=session)
+        collection.insert_one({"_id": 6, "t": "red hen"}, session=session)
+    assert sorted(ids(collection.find(words("red")))) == [2, 3, 6] and is_valid(collection)
+
+
+@pytest.mark.parametrize(("is_unique", "change"), [(True, "forceNonUnique"), (False, "prepareUnique")])
+def test_a_text_index_stays_unique_or_not_as_it_was_made(db, is_unique, change):
+    db.c.create_index([("t", "text")], name="i", unique=is_unique)
+    assert code(lambda: db.command("collMod", "c", index={"name": "i", change: True})) == 67
+
+
+def test_a_partial_index_of_a_region_serves_what_lies_within_it(collection):
+    def square(low, high):
+        ring = [[low, low], [high, low], [high, high], [low, high], [low, low]]
+        return {"$geoWithin": {"$geometry": {"type": "Polygon", "coordinates": [ring]}}}
+
+    collection.create_index("k", partialFilterExpression={"at": square(0, 9)})
+    collection.insert_many({"_id": n, "k": 1, "at": [n + 0.5, n + 0.5]} for n in range(20))
+    cap = {"$geoWithin": {"$centerSphere": [[15.5, 15.5], 0.001]}}
+    for region, expected, is_served in (
+        (square(0, 9), range(9), True),
+        (square(2, 4), [2, 3], True),
+        (square(7, 12), range(7, 12), False),
+        (cap, [15], False),
+    ):
+        found = collection.find({"k": 1, "at": region})
+        assert ("IXSCAN" in str(found.explain())) == is_served
+        assert sorted(ids(found)) == list(expected)
+    collection.update_one({"_id": 3}, {"$set": {"at": [30, 30]}})
+    assert ids(collection.find({"k": 1, "at": square(2, 4)})) == [2] and is_valid(collection)
 
 
 def test_the_best_scores_are_those_of_a_sort_and_only_they_are_looked_up(collection):

@@ -62,10 +62,11 @@ final class IndexState: Sendable {
         hasCurrentRules = descriptor.rules == descriptor.wantedRules()
         isSuccessor = descriptor.predecessor != nil
         refusesDuplicates = descriptor.refusesDuplicates
+        var options = descriptor.options
+        if descriptor.isUnique, descriptor.traits.hasOtherKeysIfUnique { options.append("unique", true) }
         // With bytes of its own: it may outlive this version of the collection's descriptor.
         var extractor = try IndexKeyExtractor(
-            pattern: descriptor.key.compacted(), isSparse: descriptor.isSparse,
-            options: descriptor.options.compacted(),
+            pattern: descriptor.key.compacted(), isSparse: descriptor.isSparse, options: options.compacted(),
             collation: collation)
         extractor.condition = descriptor.partialFilter.map { StoredFilter($0.compacted(), collation: collation) }
         if let mistake = extractor.condition?.knownMistake { throw mistake }

@@ -92,7 +92,9 @@ struct SearchPlanner {
                     + "the text, and to imply the index's partial filter")
         }
         let count = topCount.flatMap { $0 <= BestHits.wantedMax ? $0 : nil }
-        return TextSearch(query, in: index, behind: prefix, residual: filter.residual, topCount: count)
+        return TextSearch(
+            query, in: index, behind: prefix, residual: filter.residual, topCount: count,
+            memory: planner.resources?.memory)
     }
 
     /// Of several indexes, that is taken which the filter narrows most before the cells.

@@ -1,7 +1,8 @@
 import Algorithms
+import CairnProtocol
 import CairnQuery
 
-/// The entries of a search index for one term, or for several as if they were one, in the order of their records.
+/// The entries of an index for one term, or for several as if they were one, in the order of their records.
 protocol Postings: AnyObject {
     /// Head and `_id` of the one that it stands on; nil before the first and at the end.
     var record: ArraySlice<UInt8>? { get }
@@ -18,7 +19,7 @@ protocol Postings: AnyObject {
     func count() throws -> Int
 }
 
-/// Reads the entries of one search index for one pass of a search, and keeps account of that.
+/// Reads the entries of one index for one pass of a search, and keeps account of that.
 final class PostingsReader {
     private let view: ReadView
     private let memory: MemoryShare
@@ -27,6 +28,15 @@ final class PostingsReader {
     private(set) var heldBytes = 0
 
     init(_ view: ReadView, _ memory: MemoryAccount?) { (self.view, self.memory) = (view, MemoryShare(memory)) }
+
+    /// The entries in some ranges. Those of one whole key are in the order of their records already.
+    func postings(of ranges: [KeyRange], in index: IndexState) throws -> any Postings {
+        guard ranges.count == 1, ranges[0] == KeyRange(prefix: ranges[0].lower),
+            StoredValue.end(ofValuesIn: ranges[0].lower.dropFirst(index.prefix.count), descending: index.descending)
+                == ranges[0].lower.count
+        else { return try GatheredPostings(of: ranges, in: index, self) }
+        return try StoredPostings(of: ranges[0].lower, self)
+    }
 
     /// - Parameter isKept: whether it outlasts the call that has asked for it.
     func cursor(over range: KeyRange, isKept: Bool = false) throws -> RangeCursor {
@@ -98,7 +108,7 @@ final class StoredPostings: Postings {
     }
 }
 
-/// Those of many terms, which are read at once and sorted.
+/// Those of many keys, which are read at once and sorted.
 final class GatheredPostings: Postings {
     private var entries: [(record: ArraySlice<UInt8>, value: [UInt8])] = []
     private var place = -1

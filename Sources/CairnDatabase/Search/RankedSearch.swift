@@ -132,13 +132,7 @@ private struct ScorerBuilder {
         return ByteOrder.compare(range.lower, range.upper[...]) < 0 ? range : nil
     }
 
-    private func postings(of ranges: [KeyRange]) throws -> any Postings {
-        guard ranges.count == 1, ranges[0] == KeyRange(prefix: ranges[0].lower),
-            StoredValue.end(ofValuesIn: ranges[0].lower.dropFirst(index.prefix.count), descending: index.descending)
-                == ranges[0].lower.count
-        else { return try GatheredPostings(of: ranges, in: index, reader) }
-        return try StoredPostings(of: ranges[0].lower, reader)
-    }
+    private func postings(of ranges: [KeyRange]) throws -> any Postings { try reader.postings(of: ranges, in: index) }
 
     /// The entries of a pattern's terms, by their numbers of edits.
     ///

@@ -11,10 +11,14 @@ struct TextSearch: IndexSearch {
     private let query: TextQuery
     /// How many of the best are wanted; nil for all, in the order of their records.
     private let topCount: Int?
+    private let memory: MemoryAccount?
 
     /// - Parameter prefix: the values of the fields before the text.
-    init(_ query: TextQuery, in index: IndexState, behind prefix: [Value], residual: Filter?, topCount: Int?) {
-        (self.query, self.index, self.residual, self.topCount) = (query, index, residual, topCount)
+    init(
+        _ query: TextQuery, in index: IndexState, behind prefix: [Value], residual: Filter?, topCount: Int?,
+        memory: MemoryAccount?
+    ) {
+        (self.query, self.index, self.residual, self.topCount, self.memory) = (query, index, residual, topCount, memory)
         ranges = query.terms.map {
             KeyRange(prefix: index.prefix + index.encode(prefix + [.string(BSONString(utf8: $0[...]))]))
         }
@@ -28,14 +32,15 @@ struct TextSearch: IndexSearch {
     }
 
     func open(in view: ReadView, of _: CollectionState) -> any SearchCursor {
-        guard let topCount else { return PostingsMerge(self, in: view) }
-        return BestHits(count: topCount) { PostingsMerge(self, in: view) }
+        func matches() -> PostingsMerge { PostingsMerge(self, PostingsReader(view, memory)) }
+        guard let topCount else { return matches() }
+        return BestHits(count: topCount, open: matches)
     }
 }
 
-/// The entries of all terms, merged in the order of their records. It holds one cursor a term, and nothing else.
+/// The entries of all terms, merged in the order of their records.
 private final class PostingsMerge: SearchCursor {
-    /// The entry at which the cursor of a term stands.
+    /// The entry at which the postings of a term stand.
     private struct Head: Comparable {
         let record: ArraySlice<UInt8>
         let term: Int
@@ -47,28 +52,26 @@ private final class PostingsMerge: SearchCursor {
     }
 
     private let search: TextSearch
-    private let view: ReadView
-    private var cursors: [RangeCursor] = []
+    private let reader: PostingsReader
+    private var terms: [any Postings] = []
     private var heads = Heap<Head>()
-    private(set) var keysExamined = 0
 
-    init(_ search: TextSearch, in view: ReadView) { (self.search, self.view) = (search, view) }
+    init(_ search: TextSearch, _ reader: PostingsReader) { (self.search, self.reader) = (search, reader) }
 
-    /// A cursor keeps about a data block of each table.
-    var heldBytes: Int { cursors.count << 14 }
+    var keysExamined: Int { reader.keysExamined }
+    var heldBytes: Int { reader.heldBytes }
 
-    func allowDisk() { for cursor in cursors { cursor.allowDisk() } }
+    func allowDisk() { reader.allowDisk() }
 
     func next() throws -> SearchHit? {
-        for range in search.ranges.dropFirst(cursors.count) {
-            try WorkMeter.pass(64)
-            cursors.append(try view.range(lower: range.lower[...], upper: range.upper[...]))
-            if let head = try advance(cursors.count - 1) { heads.insert(head) }
+        for range in search.ranges.dropFirst(terms.count) {
+            terms.append(try reader.postings(of: [range], in: search.index))
+            if let head = try advance(terms.count - 1) { heads.insert(head) }
         }
         guard let record = heads.min?.record else { return nil }
         var score = 0.0
         while let head = heads.min, ByteOrder.compare(head.record, record) == 0 {
-            guard let own = TextIndex.score(in: cursors[head.term].value) else { throw search.index.undecodable }
+            guard let own = terms[head.term].withValue(TextIndex.score) else { throw search.index.undecodable }
             score += own
             if let next = try advance(head.term) { heads.replaceMin(with: next) } else { _ = heads.popMin() }
         }
@@ -76,10 +79,7 @@ private final class PostingsMerge: SearchCursor {
     }
 
     private func advance(_ term: Int) throws -> Head? {
-        let cursor = cursors[term]
-        guard try cursor.next() else { return nil }
-        keysExamined += 1
-        try view.limit?.count()
-        return Head(record: cursor.key.dropFirst(search.ranges[term].lower.count), term: term)
+        let postings = terms[term]
+        return try postings.next() ? postings.record.map { Head(record: $0, term: term) } : nil
     }
 }

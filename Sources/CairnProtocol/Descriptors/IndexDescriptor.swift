@@ -39,6 +39,14 @@ public struct IndexDescriptor: Hashable, Sendable {
     /// Whether nodes below ``Level/safeguards`` could not keep it.
     package var needsSafeguards: Bool {
         preparesUnique || !traits.hasEveryDocument && (key.count > 1 || traits.name != "wildcard")
+            || partialFilter.map(Self.hasGeoOperator) == true
+    }
+
+    private static func hasGeoOperator(_ filter: Document) -> Bool {
+        filter.contains { field in
+            ["$geoWithin", "$within", "$geoIntersects"].contains(field.name)
+                || (field.value.asDocument ?? field.value.asArray?.document).map(hasGeoOperator) == true
+        }
     }
 
     package var traits: IndexTraits { IndexKinds.kind(of: key).traits }

@@ -4,15 +4,14 @@ import CairnBSON
 extension Filter {
     /// Checks that the filter is one that ``implies(_:)`` can reason about.
     ///
-    /// - Throws: code 67 (CannotCreateIndex) unless it consists of equalities, ranges, `$in`, `$exists: true` and `$type`,
-    ///   joined by `$and` and `$or`.
+    /// - Throws: code 67 (CannotCreateIndex) unless it consists of equalities, ranges, `$in`, `$exists: true`, `$type`,
+    ///   `$geoWithin` and `$geoIntersects`, joined by `$and` and `$or`.
     public func checkPartialIndex() throws(QueryError) {
         guard node.isFitForPartialIndex else {
             throw QueryError(
                 .cannotCreateIndex,
                 "Expression not supported in partial index: \(brief: source). Only $eq, $in, $all, $gt, $gte, $lt, $lte, "
-                    + "$exists: true, "
-                    + "$type, $and and $or are")
+                    + "$exists: true, $type, $geoWithin, $geoIntersects, $and and $or are")
         }
     }
 
@@ -81,7 +80,7 @@ private struct Implication {
 extension Predicate {
     fileprivate var isFitForPartialIndex: Bool {
         switch self {
-        case .equal, .compare, .exists, .type: true
+        case .equal, .compare, .exists, .type, .geo: true
         case .in(let set): set.patterns.isEmpty
         case .allOnPath(let predicates): predicates.allSatisfy(\.isFitForPartialIndex)
         case .collated(let given, _, _): given.isFitForPartialIndex
@@ -97,6 +96,7 @@ extension Predicate {
             return collation == otherCollation && own.impliesPlainly(wanted)
         case (.collated(let given, _, _), .exists), (.collated(let given, _, _), .type):
             return given.impliesPlainly(other)
+        case (.geo(let own), .geo(let wanted)): return own.implies(wanted)
         // Other rules, other strings: what one lets through the other may not.
         case (.collated, _), (_, .collated): return false
         default: return impliesPlainly(other)

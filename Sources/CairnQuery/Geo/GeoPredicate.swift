@@ -1,7 +1,7 @@
 import CairnBSON
 
 /// `$geoWithin` or `$geoIntersects`. On the plane only points lie within anything.
-enum GeoPredicate: Sendable {
+enum GeoPredicate: Equatable, Sendable {
     case inBox(Box)
     case inCircle(Position, radius: Double)
     case inPolygon([Position])
@@ -70,6 +70,15 @@ enum GeoPredicate: Sendable {
             try WorkMeter.count(corners.count >> 2)
             return Self.polygon(corners, contains: point)
         }
+    }
+
+    /// Whether all that matches it matches `other` for sure: it is the same, or has polygons within the other's.
+    func implies(_ other: GeoPredicate) -> Bool {
+        guard self != other else { return true }
+        guard case .within(let inner) = self, case .within(let outer) = other, !inner.isCap, !outer.isCap else {
+            return false
+        }
+        return (try? outer.contains(.shape(inner))) ?? false
     }
 
     /// By the parity of the edges that a ray to the right crosses. A point on an edge is within.

@@ -39,9 +39,15 @@ enum Geometry: Sendable {
 
 /// Points, lines and polygons on the globe, or a cap of it. Their edges are arcs of great circles.
 @safe
-final class SphereShape: Sendable {
+final class SphereShape: Equatable, Sendable {
+    private enum Source: Equatable {
+        case geoJSON(Document)
+        case around(Position, radius: Double?)
+    }
+
     // Safety: the shape is not changed after `init`, and S2 lets any number of threads call its const methods.
     private nonisolated(unsafe) let handle: OpaquePointer
+    private let source: Source
     private let vertexCount: Int
     private let partCount: Int
     /// Whether anything can lie within it.
@@ -53,7 +59,7 @@ final class SphereShape: Sendable {
     init(_ geoJSON: Document, mayBeOriented: Bool) throws(QueryError) {
         var reader = GeoJSON()
         try reader.read(geoJSON, mayBeOriented: mayBeOriented)
-        vertexCount = reader.vertexCount
+        (source, vertexCount) = (.geoJSON(geoJSON), reader.vertexCount)
         partCount = reader.points.count + reader.lines.count + reader.polygons.count
         hasArea = !reader.polygons.isEmpty
         try WorkMeter.pass(Self.stepsOfVertex * vertexCount)
@@ -71,7 +77,7 @@ final class SphereShape: Sendable {
 
     /// - Parameter radius: in radians; nil for the point alone.
     init(around center: Position, radius: Double?) {
-        (vertexCount, partCount, hasArea) = (1, 1, radius != nil)
+        (source, vertexCount, partCount, hasArea) = (.around(center, radius: radius), 1, 1, radius != nil)
         unsafe handle = cairn_shape_new()
         if let radius {
             unsafe cairn_shape_set_cap(handle, center.spherical, radius)
@@ -81,6 +87,11 @@ final class SphereShape: Sendable {
     }
 
     deinit { unsafe cairn_shape_free(handle) }
+
+    /// Of shapes that were written alike.
+    static func == (left: SphereShape, right: SphereShape) -> Bool { left.source == right.source }
+
+    var isCap: Bool { if case .around(_, _?) = source { true } else { false } }
 
     func contains(_ geometry: Geometry) throws(QueryError) -> Bool {
         try count(against: geometry)

@@ -55,7 +55,7 @@ package struct Position: Equatable, Sendable {
 }
 
 /// A rectangle of coordinates, with its edges.
-struct Box: Sendable {
+struct Box: Equatable, Sendable {
     let low: Position
     let high: Position
 

@@ -52,6 +52,8 @@ package struct IndexTraits: Sendable {
     /// Whether it is one of MongoDB's search indexes, which have commands and names of their own. Its key pattern is
     /// `{$NAME: 1}`, and its option `definition` says the rest.
     package var isSearch = false
+    /// Whether it finds `unique: true` among its options, and makes other keys then. So it stays as it was made.
+    package var hasOtherKeysIfUnique = false
 }
 
 /// One value of an index's keys.

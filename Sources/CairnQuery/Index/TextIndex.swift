@@ -3,12 +3,15 @@ import CairnBSON
 /// The index that `$text` searches: an entry for each term of a document, with the term's score as its value.
 ///
 /// A key is the values of the fields before the text, and the term. So the entries of a term are in the order of their
-/// records, and those of several terms can be merged as they are read. Fields behind the text are not stored.
+/// records, and those of several terms can be merged as they are read.
+///
+/// What MongoDB allows once in a unique one is a term with its score and the fields behind the text, so only there are
+/// those in the key too.
 package struct TextIndex: IndexKind {
     package static let traits = IndexTraits(
         name: "text", options: ["weights", "default_language", "language_override", "textIndexVersion"],
-        refusedOptions: ["unique": .cannotCreateIndex, "collation": .cannotCreateIndex], rules: "text-1",
-        dependsOnUnicode: true, bytesOfEntry: 8)
+        refusedOptions: ["collation": .cannotCreateIndex], rules: "text-1", dependsOnUnicode: true, bytesOfEntry: 8,
+        hasOtherKeysIfUnique: true)
 
     package let fields: [KeyField]
     package let sourcePaths: [FieldPath]
@@ -18,12 +21,14 @@ package struct TextIndex: IndexKind {
     let strings: IndexedStrings
     /// 2 or 3. The older one knows the letters and the punctuation of ASCII only.
     package let version: Int
+    private let isUnique: Bool
 
     package init(pattern: Document, options: Document, isSparse _: Bool) throws(QueryError) {
         let (paths, fields) = try IndexKinds.fields(of: pattern, naming: ("text", .term))
         let place = fields.prefix { $0.content != .term }.count
         (prefix, suffix) = (Array(paths[..<place]), Array(paths.dropFirst(place + 2)))
-        self.fields = Array(fields.prefix(place + 1))
+        isUnique = options["unique"] == true
+        self.fields = isUnique ? fields : Array(fields.prefix(place + 1))
         strings = try IndexedStrings(options)
         version = options["textIndexVersion"]?.intExactly ?? 3
         sourcePaths = prefix + suffix + strings.paths
@@ -39,9 +44,10 @@ package struct TextIndex: IndexKind {
                 throw QueryError(.cannotBuildIndexKeys, "Field '\(path)' of text index contains an array in document")
             }
         }
-        let head = Array(values.prefix(prefix.count))
         let entries = try scores(of: document).map { term, score in
-            (key: head + [.string(BSONString(utf8: term[...]))], value: Self.value(of: score))
+            var key = Array(values.prefix(prefix.count)) + [.string(BSONString(utf8: term[...]))]
+            if isUnique { key += [.double(score)] + values.dropFirst(prefix.count) }
+            return (key: key, value: score.storedBytes)
         }
         return entries.isEmpty ? .none : .annotated(entries, arrays: 1 << prefix.count)
     }
@@ -69,10 +75,12 @@ package struct TextIndex: IndexKind {
         return scores
     }
 
-    private static func value(of score: Double) -> [UInt8] { score.storedBytes }
-
     /// The score in the value of an entry; nil when it is damaged.
-    package static func score(in value: ArraySlice<UInt8>) -> Double? { Double(stored: value) }
+    package static func score(in value: RawSpan) -> Double? {
+        guard value.byteCount == 8 else { return nil }
+        // Safety: any eight bytes are a number.
+        return Double(bitPattern: UInt64(bigEndian: unsafe value.unsafeLoadUnaligned(as: UInt64.self)))
+    }
 
     // MARK: - The specification
 

@@ -147,6 +147,7 @@ struct IndexChange {
         }
         set("hidden", from: index.isHidden, to: isHidden)
         if index.isUnique, endsUnique {
+            try IndexSpecification.checkChangeOfUnique(index)
             index.isUnique = false
             reply.set("forceNonUnique_new", true)
         } else if !index.isUnique, makesUnique {

@@ -179,6 +179,7 @@ struct IndexSpecification {
 
     /// Whether its kind takes its options, of which the collation may have come from the collection.
     static func checkOptions(_ descriptor: IndexDescriptor) throws(QueryError) {
+        if descriptor.preparesUnique { try checkChangeOfUnique(descriptor) }
         let isCollated = descriptor.collation != nil && descriptor.collation != simple
         let given = [
             ("unique", descriptor.refusesDuplicates), ("sparse", descriptor.isSparse), ("collation", isCollated),
@@ -189,6 +190,15 @@ struct IndexSpecification {
             throw QueryError(
                 code, "Index type '\(descriptor.traits.name)' does not support the \(option) option\(advice)")
         }
+    }
+
+    /// Whether its entries stay the same when it becomes unique, or ceases to be.
+    static func checkChangeOfUnique(_ descriptor: IndexDescriptor) throws(QueryError) {
+        guard descriptor.traits.hasOtherKeysIfUnique else { return }
+        throw QueryError(
+            .cannotCreateIndex,
+            "a \(descriptor.traits.name) index is unique or not from the start: drop it, and make it with or without "
+                + "'unique'")
     }
 
     // MARK: - Collation

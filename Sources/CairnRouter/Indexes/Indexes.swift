@@ -38,7 +38,7 @@ package struct Indexes: CatalogClient {
             }
         }
         if wanted.contains(where: \.needsSafeguards) {
-            try await caller.require(.safeguards, for: "text, geo and compound wildcard indexes, and prepareUnique")
+            try await caller.require(.safeguards, for: "indexes with text, places, compound wildcards or prepareUnique")
         }
         let rules = try await store.sharedRules(context)
         let needsOneGroup = wanted.contains(where: \.needsOneGroup)
