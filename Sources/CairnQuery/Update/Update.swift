@@ -145,6 +145,12 @@ public struct Update: Sendable {
                     .notSingleValueField, "cannot infer query fields to set, path '_id' is matched twice")
             }
             result = try Self.replace(ids.first?.value, replacement)
+            // With a new `_id` the filter would not find it, and each repetition would insert another.
+            if !result.contains("_id"), let part = filter.equalityFields.first(where: { $0.path.head == "_id" }) {
+                throw QueryError(
+                    .notExactValueField,
+                    "field at '_id' must be exactly specified, field at sub-path '\(part.path)' found")
+            }
         case .operators, .pipeline:
             var tree = UpdateTree(path: "")
             let fields = filter.equalityFields

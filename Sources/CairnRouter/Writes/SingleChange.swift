@@ -41,22 +41,18 @@ struct DocumentSearch: CatalogClient {
     let catalog: Catalog
     let ids: ObjectIDs
 
-    /// The `_id` that the document of an upsert will have: what filter or update say, or a new one.
-    func upsertID(
+    /// The `_id` that the document of an upsert will have, and a filter by which its group gives it that one.
+    func upsert(
         filter: Document, update: Value?, variables: Document?, _ context: CommandContext
-    ) async throws(QueryError) -> Value {
-        let named = try await work.offloadIfLong(reading: filter.byteCount, context) { () throws(QueryError) in
+    ) async throws(QueryError) -> (id: Value, filter: Document) {
+        let newID = Value.objectID(ids.next())
+        let byteCount = filter.byteCount + ((update?.asDocument ?? update?.asArray?.document)?.byteCount ?? 0)
+        let id = try await work.offloadIfLong(reading: byteCount, context) { () throws(QueryError) in
             let environment = QueryContext(variables: variables?.map { ($0.name.string, $0.value) } ?? [])
-            return try Filter(query: filter, context: environment).idEquality
+            let parsed = try Filter(query: filter, context: environment)
+            return try UpsertedID(filter: parsed, update: update, newID: newID, context: environment)
         }
-        if let named { return named }
-        if case .document(let update)? = update {
-            if let id = update["_id"] { return id }
-            for name in ["$set", "$setOnInsert"] {
-                if case .document(let fields)? = update[name], let id = fields["_id"] { return id }
-            }
-        }
-        return .objectID(ids.next())
+        return (id.value, id.isInFilter ? filter : filter.and(id: id.value))
     }
 
     /// Finds one document and has it changed, with the owners that `descriptor` names.
@@ -93,9 +89,8 @@ struct DocumentSearch: CatalogClient {
             }
         }
         guard let update = change.upsert else { return }
-        let id = try await upsertID(filter: change.filter, update: update, variables: change.variables, context)
-        let chunk = ShardKey.owner(of: id, in: descriptor)
-        _ = try await carryOut(.upsert(filter: change.filter.and(id: id)), chunk, claim?.attempt)
+        let (id, filter) = try await upsert(filter: change.filter, update: update, variables: change.variables, context)
+        _ = try await carryOut(.upsert(filter: filter), ShardKey.owner(of: id, in: descriptor), claim?.attempt)
     }
 
     /// The first document that matches: in the order of the sort, else in that in which each chunk finds them.

@@ -336,9 +336,9 @@ final class StatementWriter: CatalogClient {
 
     /// Nothing matched a statement about many documents: the new one goes to the chunk of its `_id`.
     private func upsertOne(_ statement: WriteStatement) async throws(QueryError) {
-        let id = try await search.upsertID(
+        let (id, filter) = try await search.upsert(
             filter: statement.filter, update: statement.document["u"], variables: variables, context)
-        var document = statement.document(filter: statement.filter.and(id: id), upsert: true)
+        var document = statement.document(filter: filter, upsert: true)
         document.set("multi", false)
         try await withOwners(for: statement) { (present, _) async throws(QueryError) in
             let call = call(ShardKey.owner(of: id, in: present), of: present, [document], for: [statement])
