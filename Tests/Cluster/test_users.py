@@ -57,6 +57,13 @@ def test_a_user_has_the_mechanisms_that_it_was_given(closed):
     assert not logs_in(address, name, authMechanism="SCRAM-SHA-256")
 
 
+def test_null_in_a_command_about_users_is_a_field_that_is_not_given(closed):
+    command = {"createUser": "nil", "pwd": PASSWORD, "roles": []}
+    assert code(closed.owner.admin.command, command | {"pwd": None}) == 40414
+    closed.owner.admin.command(command | dict.fromkeys(["mechanisms", "authenticationRestrictions", "digestPassword"]))
+    assert logs_in(closed.addresses[0], "nil", authMechanism="SCRAM-SHA-256")
+
+
 def test_E10_odd_names_and_passwords_that_saslprep_changes(closed):
     closed.owner.admin.command("createUser", "a,b=c\u2168", pwd="\u2168", roles=[])
     for password in ("\u2168", "IX", "I\u00adX"):

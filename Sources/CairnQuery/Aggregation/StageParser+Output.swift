@@ -13,8 +13,7 @@ extension StageParser {
             output = .replace(
                 database: try required("db", of: document, "$out"),
                 collection: try required("coll", of: document, "$out"),
-                timeseries: try document["timeseries"].flatMap { $0 == .null ? nil : $0 }.map(TimeSeries.init)?.document
-            )
+                timeseries: try optional("timeseries", of: document).map(TimeSeries.init)?.document)
         default:
             throw QueryError(
                 ErrorCode(16990), "$out only supports a string or object argument, but found \(value.type.alias)")
@@ -48,7 +47,7 @@ extension StageParser {
         let target = try mergeTarget(document["into"])
         let on = try mergeFields(document["on"])
         let whenMatched = try whenMatched(document["whenMatched"])
-        let whenNotMatched = try whenNotMatched(document["whenNotMatched"])
+        let whenNotMatched = try whenNotMatched(optional("whenNotMatched", of: document))
         switch (whenMatched, whenNotMatched) {
         case (.keepExisting, .discard), (.keepExisting, .fail), (.fail, .discard), (.fail, .fail):
             throw QueryError(
@@ -61,7 +60,13 @@ extension StageParser {
             MergeSpecification(
                 database: target.database, collection: target.collection, on: on.map(\.string),
                 whenMatched: whenMatched, whenNotMatched: whenNotMatched, onPaths: on,
-                variables: try mergeVariables(document["let"], whenMatched), constants: context.variables))
+                variables: try mergeVariables(optional("let", of: document), whenMatched), constants: context.variables)
+        )
+    }
+
+    /// An option for which null means that it is not given.
+    private func optional(_ name: BSONString, of options: Document) -> Value? {
+        options[name].flatMap { $0 == .null ? Value?.none : $0 }
     }
 
     private func mergeTarget(_ value: Value?) throws(QueryError) -> (database: String?, collection: String) {
@@ -75,7 +80,7 @@ extension StageParser {
                 throw QueryError(.unknownField, "BSON field '$merge.into.\(element.name)' is an unknown field.")
             }
             target = (
-                try into["db"] == nil ? nil : required("db", of: into, "$merge.into"),
+                try (optional("db", of: into) ?? "") == "" ? nil : required("db", of: into, "$merge.into"),
                 try required("coll", of: into, "$merge.into")
             )
         case let other?:

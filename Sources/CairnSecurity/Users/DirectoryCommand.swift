@@ -54,7 +54,7 @@ package struct DirectoryCommand: Sendable {
                 throw QueryError(.badValue, "\(verb) takes a name of 1 to \(Name.bytesMax) bytes without a zero byte")
             }
         }
-        func given(_ field: String) -> Value? { body[field].flatMap { $0 == .null ? nil : $0 } }
+        func given(_ field: String) -> Value? { body[field].flatMap { $0 == .null ? Value?.none : $0 } }
         let required: [String] =
             switch verb {
             case .createUser: database == Name.external || credentials != nil ? ["roles"] : ["roles", "pwd"]

@@ -74,7 +74,7 @@ final class SourceChanges {
                 ],
                 in: "admin")
         }
-        cursor = reply["cursor"]?.asDocument?["id"].flatMap { $0.isTruthy ? $0 : nil }
+        cursor = reply["cursor"]?.asDocument?["id"].flatMap { $0.isTruthy ? $0 : Value?.none }
         return reply
     }
 }
