@@ -311,3 +311,46 @@ def test_powers_of_two_that_bound_buckets_are_integers_where_they_are_whole(coll
     collection.insert_many(numbered([{"v": 1}, {"v": 3.5}, {"v": 2**31 - 1}]))
     found = collection.aggregate([{"$bucketAuto": {"groupBy": "$v", "buckets": 3, "granularity": "POWERSOF2"}}])
     assert same([bound for bucket in found for bound in bucket["_id"].values()], [0.5, 2, 2, 4, 4, Int64(2**31)], False)
+
+
+def test_a_replacement_is_not_upserted_under_an_id_that_its_filter_would_miss(collection):
+    assert code(lambda: collection.replace_one({"_id.a": 1}, {"x": 1}, upsert=True)) == 111
+    assert collection.count_documents({}) == 0
+
+
+@pytest.mark.parametrize("method", ["update_one", "update_many", "find_one_and_update"])
+def test_an_upsert_makes_its_id_of_the_fields_that_filter_and_update_name(collection, method):
+    for day in range(8):
+        for query, update, made in (
+            ({"_id.day": day, "_id.page": "a"}, {}, {"day": day, "page": "a"}),
+            ({"_id": {"$in": [day]}}, {}, day),
+            ({"k": day}, {"$setOnInsert": {"_id.k": day}}, {"k": day}),
+        ):
+            for _ in range(2):
+                getattr(collection, method)(query, {"$inc": {"n": 1}} | update, upsert=True)
+            assert collection.find_one({"_id": made})["n"] == 2
+        getattr(collection, method)({"p": day}, [{"$set": {"_id": {"of": "$p"}}}], upsert=True)
+        assert collection.find_one({"_id": {"of": day}})["p"] == day
+    assert collection.count_documents({}) == 32
+
+
+@pytest.mark.parametrize(
+    "options", [{"let": None}, {"whenNotMatched": None}, *({"into": {"db": name, "coll": "m"}} for name in (None, ""))]
+)
+def test_merge_takes_null_for_an_option_that_is_not_given(db, options):
+    db.c.insert_one({"_id": 1})
+    db.c.aggregate([{"$merge": {"into": "m"} | options}])
+    assert list(db.m.find()) == [{"_id": 1}]
+
+
+def test_out_takes_null_for_no_time_series(db):
+    db.c.insert_one({"_id": 1})
+    db.c.aggregate([{"$out": {"db": db.name, "coll": "m", "timeseries": None}}])
+    assert list(db.m.find()) == [{"_id": 1}]
+
+
+def test_indexes_are_listed_as_specifications_when_builds_are_asked_about(db):
+    db.c.insert_one({})
+    listed = db.command("listIndexes", "c", includeIndexBuildInfo=True)["cursor"]["firstBatch"]
+    assert listed == [{"spec": {"v": 2, "key": {"_id": 1}, "name": "_id_"}}]
+    assert code(lambda: db.command("listIndexes", "c", includeIndexBuildInfo=True, includeBuildUUIDs=True)) == 72

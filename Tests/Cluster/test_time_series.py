@@ -16,6 +16,7 @@ def series(db, request):
 
 def listed(collection):
     (found,) = collection.database.list_collections(filter={"name": collection.name})
+    assert ("uuid" in found["info"]) == (found["type"] == "collection")
     return found["type"], found["options"].get("timeseries"), list(collection.index_information())
 
 

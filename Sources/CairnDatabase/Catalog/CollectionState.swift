@@ -123,7 +123,6 @@ final class CollectionState: Sendable {
     var id: CollectionID { descriptor.id }
     var epoch: UInt64 { descriptor.epoch }
     var hasBirths: Bool { descriptor.layout == .byBirth }
-    var isTimeSeries: Bool { descriptor.options.contains("timeseries") }
 
     /// - Parameters:
     ///   - flags: of each index as the group has stored them.

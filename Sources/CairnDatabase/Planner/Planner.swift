@@ -72,7 +72,7 @@ struct Planner {
         // Beside a condition that has an index, the branches of an `$or` seldom leave less.
         if candidates.isEmpty || filter.isDisjunction { candidates += try unions(filter, sort) }
         // MongoDB has no such plan, so programs may rely on the order of insertion; in a series it promises none.
-        if sort != nil || needs?.ignoresOrder == true || collection.isTimeSeries {
+        if sort != nil || needs?.ignoresOrder == true || collection.descriptor.isTimeSeries {
             try addByEmbeddedKeys(to: &candidates, filter, sort)
         }
         if candidates.isEmpty {

@@ -4,6 +4,7 @@ import CairnQuery
 // A time series is a collection like others with two indexes from the start. MongoDB makes one too, by series and
 // time. The other is by time alone, which is the order of MongoDB's buckets: clients do not see it, and it expires.
 extension CollectionDescriptor {
+    package var isTimeSeries: Bool { options.contains("timeseries") }
     package var timeSeries: TimeSeries? { TimeSeries(options: options) }
 
     /// Those with which a collection of these options begins, numbered.

@@ -58,7 +58,7 @@ extension CollectionDescriptor {
     public var clientIndexes: [IndexDescriptor] { indexes.filter(\.isClients) }
 
     /// How many `listIndexes` shows: those, and the one on `_id` unless it is a time series.
-    package var listedIndexCount: Int { clientIndexes.count + (options.contains("timeseries") ? 0 : 1) }
+    package var listedIndexCount: Int { clientIndexes.count + (isTimeSeries ? 0 : 1) }
 
     public var lacksCollatedID: Bool {
         options.contains("collation") && !options.contains("viewOn") && !indexes.contains(where: \.isCollatedID)

@@ -23,16 +23,19 @@ package struct Listings: CatalogClient {
 
     /// `listIndexes`.
     func listIndexes(_ command: ClientCommand) async throws(QueryError) -> Document {
-        let namespace = try command.namespace()
-        guard let descriptor = try await catalog.collection(namespace, fresh: true, command.context) else {
-            guard try await virtual.directoryCollections(for: command).contains(namespace.collection) else {
-                throw .noCollection(namespace)
-            }
-            return try await cursors.reply(listing: [Self.idIndex], namespace: namespace.description, to: command)
+        let (namespace, isWrapped) = (try command.namespace(), command.body.flag("includeIndexBuildInfo") == true)
+        guard !isWrapped || command.body.flag("includeBuildUUIDs") != true else {
+            throw QueryError(.invalidOptions, "includeBuildUUIDs and includeIndexBuildInfo cannot both be true")
         }
-        // MongoDB's time series have no index on `_id`, and would be given one by a dump that lists it.
-        let documents =
-            (descriptor.timeSeries == nil ? [descriptor.idIndex] : []) + descriptor.clientIndexes.map(\.specification)
+        var documents = [Self.idIndex]
+        if let descriptor = try await catalog.collection(namespace, fresh: true, command.context) {
+            // MongoDB's time series have no index on `_id`, and would be given one by a dump that lists it.
+            documents =
+                (descriptor.isTimeSeries ? [] : [descriptor.idIndex]) + descriptor.clientIndexes.map(\.specification)
+        } else if try await !virtual.directoryCollections(for: command).contains(namespace.collection) {
+            throw .noCollection(namespace)
+        }
+        if isWrapped { documents = documents.map { ["spec": .document($0)] } }
         return try await cursors.reply(listing: documents, namespace: namespace.description, to: command)
     }
 
@@ -97,18 +100,15 @@ package struct Listings: CatalogClient {
         var documents: [Document] = []
         for entry in entries.sorted(by: { $0.descriptor.name < $1.descriptor.name }) where entry.isClients {
             let descriptor = entry.descriptor
-            let type: Value =
-                descriptor.isView ? "view" : descriptor.options.contains("timeseries") ? "timeseries" : "collection"
+            let type: Value = descriptor.isView ? "view" : descriptor.isTimeSeries ? "timeseries" : "collection"
             var whole: Document = [
                 "name": .text(descriptor.name), "type": type,
                 "options": .document(isForDump ? descriptor.options.removing("placement") : descriptor.options),
-                "info": ["readOnly": true],
+                "info": ["readOnly": .bool(descriptor.isView)],
             ]
-            if !descriptor.isView {
+            if type == "collection" {
                 whole.set("info", ["readOnly": false, "uuid": .binary(Binary(descriptor.uuid, subtype: .uuid))])
-                if type == "collection", descriptor.options["clusteredIndex"] == nil {
-                    whole.set("idIndex", .document(descriptor.idIndex))
-                }
+                if descriptor.options["clusteredIndex"] == nil { whole.set("idIndex", .document(descriptor.idIndex)) }
             }
             documents.append(whole)
         }
