@@ -335,3 +335,20 @@ def test_indexes_are_built_beside_a_writer_and_follow_a_move_and_a_rename(db):
     assert db.moved.count_documents(words("sand")) == db.moved.count_documents({"a": "sand"}) > 0
     assert sorted(ids(db.moved.find(near(places.pair()), {"_id": 1}))) == list(range(4_000))
     assert is_valid(db.moved)
+
+
+def test_a_unique_text_index_and_one_of_a_region_outlast_a_move_a_rename_and_a_leader(cluster, db):
+    collection, inside = db.create_collection("c", placement="spread"), {"$geoWithin": {"$box": [[0, 0], [5, 5]]}}
+    collection.insert_many({"_id": n, "t": f"peak{n}", "at": [n, n]} for n in range(20))
+    collection.create_index("t", partialFilterExpression={"at": inside})
+    # A unique index moves its collection into one group.
+    collection.create_index([("t", "text")], unique=True)
+    collection.rename("moved")
+    home = db.client.config.databases.find_one({"_id": db.name})["primary"]
+    killed = cluster.wait_for_leaders()[int(home[1:])]
+    cluster.run("kill", str(killed))
+    cluster.wait_for_leaders(among=[node for node in (1, 2, 3) if node != killed])
+    survivor = cluster.node(killed % 3 + 1)[db.name].moved
+    assert code(lambda: survivor.insert_one({"t": "peak7"})) == 11000
+    assert ids(survivor.find(words("peak7"))) == [7]
+    assert sorted(ids(survivor.find({"at": inside}, hint="t_1"))) == list(range(6)) and is_valid(survivor)
